@@ -8,7 +8,7 @@ import click
 
 from .common.options import LongNameOption, examples, json_option
 from .common.output import emit, say
-from .common.producer_options import device_option, progress_bar, show, tell_census
+from .common.producer_options import device_option, progress_bar, resnet_weights_option, show, tell_census
 from .common.stopping import exit_code_of, stop_on_signals
 from .errors import ExitCode, UsageError
 from .printed.expression import (
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ..gan.expression.records import ExpressionTable
     from ..gan.expression.runs import ExpressionRun
 
-PRESETS = ("fer-wide", "fer-compact", "tiny")
+PRESETS = ("fer-wide", "fer-resnet", "fer-compact", "tiny")
 
 classifier_option = click.option(
     "--classifier",
@@ -61,6 +61,7 @@ def expression() -> None:
 )
 @click.option("--out", type=click.Path(path_type=Path), required=True, help="Run folder.")
 @click.option("--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Network and recipe.")
+@resnet_weights_option
 @click.option(
     "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
 )
@@ -85,6 +86,7 @@ def train(
     data: Path,
     out: Path,
     preset: str,
+    resnet_weights: Path | None,
     images: int | None,
     decay_share: float | None,
     seed: int,
@@ -112,7 +114,9 @@ def train(
     where = open_device(device, bf16=config.bf16)
     faces = _load(data, config.classifier.resolution, for_training=True)
     with held(out):
-        run = ExpressionRun(out, config=config, faces=faces, device=where, resume=resume)
+        run = ExpressionRun(
+            out, config=config, faces=faces, device=where, resume=resume, resnet_weights=resnet_weights
+        )
         counts = f"{len(run.training):,} faces for training, {len(run.selection):,} for selection"
         say(f"{preset}: {counts}; {where.name}")
         result = _run(run, checkpoint_images)
@@ -135,6 +139,26 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
     with stop_on_signals() as stopped, progress_bar(run.config.total_images, "train") as advance:
         advance(run.trainer.images_seen)
         return dataclasses.asdict(run.run(on_step=advance, stop=stopped, checkpoint_images=checkpoint_images))
+
+
+@expression.command(epilog=examples("facechain expression join wide/ resnet/ --out both.safetensors"))
+@click.argument("classifiers", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
+@click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="File to write.")
+@json_option
+def join(*, classifiers: tuple[Path, ...], out: Path, as_json: bool) -> None:
+    """Make one classifier that answers with the mean of several.
+
+    CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets gain most from each
+    other. An answer takes as long as all of theirs together.
+    """
+    from ..gan.expression.joining import join_classifiers
+
+    joined = join_classifiers(classifiers, out)
+    networks = len(joined.module.members)
+    show(
+        {"classifier": str(out), "classifier_sha256": joined.digest.hex(), "networks": networks},
+        as_json=as_json,
+    )
 
 
 @expression.command(

@@ -19,6 +19,12 @@ if TYPE_CHECKING:
 
 DEVICES: Final = ("auto", "cpu", "cuda")
 
+resnet_weights_option = click.option(
+    "--resnet-weights",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    default=None,
+    help="Where ResNet-18 is needed: model.safetensors of timm/resnet18.a1_in1k. [default: downloaded from huggingface.co]",
+)
 device_option = click.option(
     "--device", type=click.Choice(DEVICES), default="auto", help="Where to compute; auto takes a GPU."
 )

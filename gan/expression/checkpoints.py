@@ -7,7 +7,7 @@ is what was read back, so a number belongs to the file.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
@@ -15,8 +15,9 @@ import torch
 
 from ..errors import CheckpointError
 from ..model.checkpoints import read_model, write_model
+from ..model.config import read_fields
 from .classes import CLASSES
-from .config import ExpressionConfig, from_json, to_json
+from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier
 
 FORMAT: Final = "facechain-expression-1"
@@ -50,6 +51,8 @@ def save_classifier(
         "images_seen": images_seen,
         "training_digest": training_digest,
     }
+    if isinstance(module, ExpressionClassifier) and module.partners:
+        about["partners"] = [asdict(partner.config) for partner in module.members[1:]]
     write_model(path, {name: _stored(value) for name, value in module.state_dict().items()}, about)
 
 
@@ -72,6 +75,11 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         )
     config = from_json(json.dumps(found.about.get("config")))
     module = ExpressionClassifier(config.classifier)
+    partners = found.about.get("partners", [])
+    if not isinstance(partners, list):
+        raise CheckpointError(f"partners in {chosen}", expected="a list", got=str(partners))
+    for partner in partners:
+        module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
     found.fill(module)
     return LoadedClassifier(
         module=module.to(memory_format=torch.channels_last),

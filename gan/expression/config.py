@@ -8,6 +8,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Final
 
 from ..errors import ConfigError
@@ -16,20 +17,38 @@ from ..model.config import MAX_BATCH, read_fields
 MIN_CROP: Final = 16
 MAX_RESOLUTION: Final = 128
 MAX_WIDTH: Final = 1024
+MAX_ENLARGED: Final = 256
+RESNET_WIDTHS: Final = (64, 128, 256, 512)
+
+
+class Trunk(StrEnum):
+    """What computes the features that the head starts from."""
+
+    PLAIN = "plain"
+    """One residual block for each width; begins with random weights."""
+    RESNET18 = "resnet18"
+    """One stage of ResNet-18 for each width; begins with what it learned from ImageNet."""
+
+
+class Optimizer(StrEnum):
+    """How gradients become steps."""
+
+    SGD = "sgd"
+    ADAMW = "adamw"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassifierConfig:
     """Shape of the classifier.
 
-    A grey image of side `resolution` enters as its central `crop`; a strided stem and one residual block for
+    A grey image of side `resolution` enters as its central `crop`; a strided stem and the residual blocks of
     each width lead to `features` channels, where the paper's head begins.
     """
 
     resolution: int
     """Side of the prepared grey images, pixels."""
     crop: int
-    """Side of what the network sees, pixels."""
+    """Side of the part of them that the network sees, pixels."""
     stem: int
     widths: tuple[int, ...]
     """Channels of the residual blocks; every block but the first halves the side."""
@@ -40,8 +59,21 @@ class ClassifierConfig:
     hidden: int
     """Width of the first of the two fully connected layers."""
     dropout: float
+    trunk: Trunk = Trunk.PLAIN
+    enlarged: int = 0
+    """Side to which the crop is enlarged for the network, pixels; 0: it stays as it is."""
 
     def __post_init__(self) -> None:
+        if not self.crop <= self.view <= MAX_ENLARGED:
+            raise ConfigError("enlarged", expected=f"0, or crop..{MAX_ENLARGED}", got=str(self.enlarged))
+        if self.trunk is Trunk.RESNET18 and (
+            self.stem != RESNET_WIDTHS[0] or self.widths != RESNET_WIDTHS[: len(self.widths)]
+        ):
+            raise ConfigError(
+                "stem and widths of ResNet-18",
+                expected=f"{RESNET_WIDTHS[0]} and the first of {RESNET_WIDTHS}",
+                got=f"{self.stem} and {self.widths}",
+            )
         if not MIN_CROP <= self.crop <= self.resolution <= MAX_RESOLUTION:
             raise ConfigError(
                 "sides of the classifier",
@@ -59,9 +91,14 @@ class ClassifierConfig:
             )
 
     @property
+    def view(self) -> int:
+        """Side of the network's input."""
+        return self.enlarged or self.crop
+
+    @property
     def last_side(self) -> int:
         """Side of the feature map that the head pools."""
-        side = (self.crop + 1) // 2
+        side = (self.view + 3) // 4 if self.trunk is Trunk.RESNET18 else (self.view + 1) // 2
         for _ in self.widths[1:]:
             side = (side + 1) // 2
         return side
@@ -82,6 +119,7 @@ class ExpressionConfig:
     """Last share of the run, over which the learning rate falls to 0 linearly."""
     learning_rate: float
     momentum: float
+    """Of SGD; β₁ of AdamW."""
     weight_decay: float
     label_smoothing: float
     rotation_degrees: float
@@ -95,11 +133,12 @@ class ExpressionConfig:
     erase_pixels: int
     """Greatest side of that rectangle."""
     small_crop: int
-    """Side of what the network sees until the learning rate falls (cheaper); the crop from then on."""
+    """Side of what the network sees until the learning rate falls (cheaper); the classifier's view from then on."""
     ema_half_life_images: int
     """Half-life of the averaged weights; 0 switches the average off."""
     bf16: bool
     seed: int
+    optimizer: Optimizer = Optimizer.SGD
 
     def __post_init__(self) -> None:
         if not 2 <= self.batch <= MAX_BATCH:
@@ -110,10 +149,10 @@ class ExpressionConfig:
                 expected=f"at least one batch of {self.batch}",
                 got=str(self.total_images),
             )
-        if not MIN_CROP <= self.small_crop <= self.classifier.crop:
+        if not MIN_CROP <= self.small_crop <= self.classifier.view:
             raise ConfigError(
                 "side of the first views",
-                expected=f"{MIN_CROP}..{self.classifier.crop}",
+                expected=f"{MIN_CROP}..{self.classifier.view}",
                 got=str(self.small_crop),
             )
         if not 0.0 < self.decay_share <= 1.0:
@@ -131,7 +170,7 @@ class ExpressionConfig:
 
     def side_at(self, images_seen: int) -> int:
         """Side of the training views after so many images."""
-        return self.small_crop if images_seen < self.decay_start_images else self.classifier.crop
+        return self.small_crop if images_seen < self.decay_start_images else self.classifier.view
 
     def rate_at(self, images_seen: int) -> float:
         """Learning rate after so many images: rise, constant, fall to 0."""
@@ -178,7 +217,23 @@ FER_WIDE: Final = dataclasses.replace(
     classifier=dataclasses.replace(FER_COMPACT.classifier, widths=(64, 128, 256), dropout=0.3),
     total_images=2_250_000,
 )
-"""For two hours of one CPU core; the embedded classifier."""
+"""For two hours of one CPU core."""
+
+FER_RESNET: Final = dataclasses.replace(
+    FER_WIDE,
+    preset="fer-resnet",
+    classifier=dataclasses.replace(FER_WIDE.classifier, trunk=Trunk.RESNET18, stem=64, enlarged=96),
+    optimizer=Optimizer.ADAMW,
+    batch=64,
+    total_images=400_000,
+    warmup_images=4_000,
+    decay_share=0.44,
+    learning_rate=3e-3,
+    weight_decay=0.03,
+    small_crop=64,
+    ema_half_life_images=8_000,
+)
+"""Begins with what ResNet-18 knows, so it needs fewer images than `fer-wide` and errs on other faces."""
 
 TINY: Final = dataclasses.replace(
     FER_COMPACT,
@@ -204,7 +259,7 @@ TINY: Final = dataclasses.replace(
 )
 """For tests: seconds."""
 
-PRESETS: Final = {config.preset: config for config in (FER_WIDE, FER_COMPACT, TINY)}
+PRESETS: Final = {config.preset: config for config in (FER_WIDE, FER_RESNET, FER_COMPACT, TINY)}
 
 
 def find_preset(name: str) -> ExpressionConfig:

@@ -1,13 +1,14 @@
 """Probabilities of the seven classes for grey images.
 
-Each image is seen six times: near, at the middle and as a whole, each as it is and mirrored; the softmaxes are
-averaged. Runs in float32 on one CPU thread in batches of a fixed size, so that the same images give the same numbers
-on any number of cores.
+Each network sees an image six times: near, at the middle and as a whole, each as it is and mirrored; all softmaxes are
+averaged. Batches of a fixed size run side by side, each in float32 on one CPU thread, so that the same images give the same
+numbers on any number of cores.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Final
 
@@ -25,7 +26,7 @@ from .classes import CLASSES
 from .config import ClassifierConfig
 from .network import ExpressionClassifier
 
-BATCH: Final = 128
+BATCH: Final = 32
 
 Probabilities = NDArray[np.float32]
 
@@ -52,29 +53,37 @@ def predict(
         )
     where = device.torch_device
     module = module.to(where)
+
+    @torch.inference_mode()
+    def answer(start: int) -> Probabilities:
+        part = torch.from_numpy(images[start : start + BATCH].astype(np.float32)).unsqueeze(1).to(where)
+        plain = standardize(part)
+        return torch.stack([_ask(member, plain) for member in module.members]).mean(0).cpu().numpy()
+
     found: list[Probabilities] = []
-    with torch.inference_mode(), _one_thread():
-        for start in range(0, len(images), BATCH):
-            part = (
-                torch.from_numpy(np.ascontiguousarray(images[start : start + BATCH])).unsqueeze(1).to(where)
-            )
-            seen = views(standardize(part.float()), module.config)
-            found.append(torch.stack([torch.softmax(module(view), 1) for view in seen]).mean(0).cpu().numpy())
-            on_images(len(part))
+    workers = torch.get_num_threads() if where.type == "cpu" else 1
+    with _one_thread(), ThreadPoolExecutor(workers, initializer=torch.set_num_threads, initargs=(1,)) as pool:
+        for probabilities in pool.map(answer, range(0, len(images), BATCH)):
+            found.append(probabilities)
+            on_images(len(probabilities))
     return np.concatenate(found) if found else np.empty((0, len(CLASSES)), dtype=np.float32)
+
+
+def _ask(network: ExpressionClassifier, images: Tensor) -> Tensor:
+    return torch.stack([torch.softmax(network(view), 1) for view in views(images, network.config)]).mean(0)
 
 
 def views(images: Tensor, config: ClassifierConfig) -> list[Tensor]:
     """What the classifier is shown of (N, 1, R, R): as much as its crop, as much less and as much more, mirrored too.
 
-    Training's scales cover all three; each is brought to the side of the crop.
+    Training's scales cover all three; each is brought to the side of the network's input.
     """
     crop, margin = config.crop, config.resolution - config.crop
     shown = []
     for side in dict.fromkeys((max(1, crop - margin), crop, config.resolution)):
         view = centre_crop(images, side)
-        if side != crop:
-            view = functional.interpolate(view, size=(crop, crop), mode="bilinear", antialias=True)
+        if side != config.view:
+            view = functional.interpolate(view, size=config.view, mode="bilinear", antialias=True)
         view = view.contiguous(memory_format=torch.channels_last)
         shown += [view, view.flip(3)]
     return shown

@@ -11,10 +11,13 @@ from typing import cast
 from torch import Tensor, nn
 from torch.nn import functional
 
+from ..errors import ConfigError
 from .classes import CLASSES
-from .config import ClassifierConfig
+from .config import ClassifierConfig, Trunk
+from .resnet import ResNetTrunk
 
 STEM_KERNEL = 5
+MAX_MEMBERS = 8
 
 
 class ResidualBlock(nn.Module):
@@ -37,22 +40,16 @@ class ResidualBlock(nn.Module):
 
 
 class ExpressionClassifier(nn.Module):
-    """Standardised grey images (N, 1, crop, crop) to logits (N, 7).
+    """Standardised grey images (N, 1, view, view) to logits (N, 7).
 
-    The pooling is 2x2 for views of the configured crop; smaller ones, as training begins with, are pooled to the
-    same size.
+    The pooling is 2x2 for views of the configured side; smaller ones, as training begins with, are pooled to the
+    same size. Networks that have joined this one are stored and moved with it, and `predict` asks each of them.
     """
 
     def __init__(self, config: ClassifierConfig) -> None:
         super().__init__()
         self.config = config
-        stem = nn.Conv2d(1, config.stem, STEM_KERNEL, stride=2, padding=STEM_KERNEL // 2, bias=False)
-        trunk: list[nn.Module] = [stem, nn.BatchNorm2d(config.stem), nn.ReLU(inplace=True)]
-        channels = config.stem
-        for number, width in enumerate(config.widths):
-            trunk.append(ResidualBlock(channels, width, stride=1 if number == 0 else 2))
-            channels = width
-        self.trunk = nn.Sequential(*trunk, *_convolution_module(channels, config.features))
+        self.trunk = nn.Sequential(*_trunk(config), *_convolution_module(config.widths[-1], config.features))
         self.module = nn.Sequential(*_convolution_module(config.features, config.module))
         pooled = config.last_side // 2
         self.head = nn.Sequential(
@@ -63,10 +60,46 @@ class ExpressionClassifier(nn.Module):
             nn.ReLU(inplace=True),
             nn.Linear(config.hidden, len(CLASSES)),
         )
+        self.partners = nn.ModuleList()
+
+    @property
+    def members(self) -> list[ExpressionClassifier]:
+        """This network and those that have joined it."""
+        return cast("list[ExpressionClassifier]", [self, *self.partners])
+
+    def join(self, other: ExpressionClassifier) -> None:
+        """Take over all members of `other`.
+
+        Raises:
+            ConfigError: they take images of another side, or would be too many.
+        """
+        if other.config.resolution != self.config.resolution:
+            raise ConfigError(
+                "side of the images of a classifier to join",
+                expected=str(self.config.resolution),
+                got=str(other.config.resolution),
+            )
+        count = len(self.members) + len(other.members)
+        if count > MAX_MEMBERS:
+            raise ConfigError("networks in one classifier", expected=f"at most {MAX_MEMBERS}", got=str(count))
+        self.partners.extend(other.members)
+        other.partners = nn.ModuleList()
 
     def forward(self, images: Tensor) -> Tensor:
-        """Logits in float32 whatever autocast chose inside."""
+        """Logits of this network alone, in float32 whatever autocast chose inside."""
         return cast("Tensor", self.head(self.module(self.trunk(images)))).float()
+
+
+def _trunk(config: ClassifierConfig) -> list[nn.Module]:
+    if config.trunk is Trunk.RESNET18:
+        return [ResNetTrunk(len(config.widths))]
+    stem = nn.Conv2d(1, config.stem, STEM_KERNEL, stride=2, padding=STEM_KERNEL // 2, bias=False)
+    layers: list[nn.Module] = [stem, nn.BatchNorm2d(config.stem), nn.ReLU(inplace=True)]
+    channels = config.stem
+    for number, width in enumerate(config.widths):
+        layers.append(ResidualBlock(channels, width, stride=1 if number == 0 else 2))
+        channels = width
+    return layers
 
 
 def _convolution_module(channels: int, width: int) -> tuple[nn.Module, ...]:

@@ -64,10 +64,18 @@ class ExpressionRun:
         faces: the whole data set; trains on usage Training, selects on usage PublicTest.
         device: where to compute.
         resume: continue from the newest checkpoint in `folder`.
+        resnet_weights: file of ResNet-18, for a new run that begins with it; None: it is downloaded.
     """
 
     def __init__(
-        self, folder: Path, *, config: ExpressionConfig, faces: LabelledFaces, device: Device, resume: bool
+        self,
+        folder: Path,
+        *,
+        config: ExpressionConfig,
+        faces: LabelledFaces,
+        device: Device,
+        resume: bool,
+        resnet_weights: Path | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
         self.folder = folder
@@ -83,6 +91,8 @@ class ExpressionRun:
                     got=str(faces.usage_counts()),
                 )
         self.trainer = ExpressionTrainer(config, self.training, device)
+        if newest is None:
+            self.trainer.start_trunk(resnet_weights)
         self._since = time.monotonic()
         self._since_step = 0
         self._prepare(newest)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 from collections.abc import Mapping
+from pathlib import Path
 
 import numpy as np
 import torch
@@ -20,11 +21,14 @@ from ..errors import CheckpointError, DatasetError, TrainingDivergedError
 from ..model.checkpoints import state_tensors
 from ..model.config import differences
 from ..model.ema import AveragedModel
+from ..model.resnet_weights import open_resnet_weights
 from .augment import augment, standardize
-from .config import ExpressionConfig, from_json, to_json
+from .config import ExpressionConfig, Optimizer, from_json, to_json
 from .faces import UNLABELLED, LabelledFaces
 from .network import ExpressionClassifier
+from .resnet import ResNetTrunk
 
+BETA2 = 0.99
 EMA_RAMP = 0.1
 """Early on the half-life of the average is at most this share of the images seen."""
 
@@ -54,9 +58,7 @@ class ExpressionTrainer:
         self.average = AveragedModel(
             self.network, half_life_images=config.ema_half_life_images, ramp=EMA_RAMP
         )
-        self._sgd = torch.optim.SGD(
-            self._parameter_groups(), lr=config.learning_rate, momentum=config.momentum, nesterov=True
-        )
+        self._optimizer = self._make_optimizer()
         self._images = torch.from_numpy(np.ascontiguousarray(faces.images)).unsqueeze(1).to(where)
         self._labels = torch.from_numpy(faces.labels).to(where)
         self._epoch = -1
@@ -64,6 +66,19 @@ class ExpressionTrainer:
         self._loss = torch.zeros((), device=where)
         self._right = torch.zeros((), device=where)
         self._counted = 0
+
+    def start_trunk(self, weights: Path | None) -> None:
+        """Give a trunk that begins trained its weights, before the first step; see `open_resnet_weights`."""
+        trunk = self.network.trunk[0]
+        if isinstance(trunk, ResNetTrunk):
+            trunk.take(open_resnet_weights(weights))
+            self.average.module.load_state_dict(self.network.state_dict())
+
+    def _make_optimizer(self) -> torch.optim.Optimizer:
+        config, groups = self.config, self._parameter_groups()
+        if config.optimizer is Optimizer.ADAMW:
+            return torch.optim.AdamW(groups, lr=config.learning_rate, betas=(config.momentum, BETA2))
+        return torch.optim.SGD(groups, lr=config.learning_rate, momentum=config.momentum, nesterov=True)
 
     def _parameter_groups(self) -> list[dict[str, object]]:
         """Weight decay for matrices and kernels alone."""
@@ -82,7 +97,7 @@ class ExpressionTrainer:
     def run_step(self) -> None:
         """One update of the weights and of their average."""
         config = self.config
-        for group in self._sgd.param_groups:
+        for group in self._optimizer.param_groups:
             group["lr"] = config.rate_at(self.images_seen)
         draw = torch.Generator().manual_seed(_derive(config.seed, "step", self.step))
         torch.manual_seed(_derive(config.seed, "dropout", self.step))
@@ -91,9 +106,9 @@ class ExpressionTrainer:
         with self.device.autocast():
             logits = self.network(images)
         loss = functional.cross_entropy(logits, labels, label_smoothing=config.label_smoothing)
-        self._sgd.zero_grad(set_to_none=True)
+        self._optimizer.zero_grad(set_to_none=True)
         loss.backward()  # type: ignore[no-untyped-call]
-        self._sgd.step()
+        self._optimizer.step()
         self.step += 1
         self.average.update(self.network, images_seen=self.images_seen, batch=config.batch)
         self._loss += loss.detach()
@@ -143,7 +158,7 @@ class ExpressionTrainer:
             "step": self.step,
             "network": self.network.state_dict(),
             "average": self.average.module.state_dict(),
-            "sgd": self._sgd.state_dict(),
+            self.config.optimizer.value: self._optimizer.state_dict(),
         }
 
     def restore(self, state: Mapping[str, object]) -> None:
@@ -159,7 +174,7 @@ class ExpressionTrainer:
         self._check_same(from_json(str(state.get("config"))), step * self.config.batch)
         self.network.load_state_dict(state_tensors(state, "network"))
         self.average.module.load_state_dict(state_tensors(state, "average"))
-        self._sgd.load_state_dict(state_tensors(state, "sgd"))
+        self._optimizer.load_state_dict(state_tensors(state, self.config.optimizer.value))
         self.step = step
 
     def _check_same(self, before: ExpressionConfig, images_seen: int) -> None:

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 import torch
+from huggingface_hub import hf_hub_download
 
 from facechain.gan.device import Device, open_device
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator
 from facechain.gan.model.presets import TINY
+from facechain.gan.model.resnet_weights import FILE, REPOSITORY, REVISION
 from facechain.gan.plots import loss_curves
 from facechain.gan.training import runs
 from facechain.gan.training.runs import TrainingRun
@@ -45,6 +47,15 @@ def run_folder(cpu: Device, tmp_path_factory: pytest.TempPathFactory) -> Path:
     faces = made_faces(people=12, per_person=3)
     TrainingRun(folder, config=replace(TINY, total_images=32), faces=faces, device=cpu).run()
     return folder
+
+
+@pytest.fixture(scope="session")
+def resnet_file() -> Path:
+    """The published weights, downloaded once for a machine."""
+    try:
+        return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
+    except OSError as error:
+        pytest.skip(f"ResNet-18 cannot be downloaded: {error}")
 
 
 @pytest.fixture

@@ -1,0 +1,55 @@
+"""The first stages of ResNet-18 as a trunk for grey faces.
+
+Only the start of a training needs the weights from ImageNet: a classifier's file holds all that it computes with.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, Self, cast
+
+from torch import Tensor, nn
+from torch.nn import functional
+from torch.nn.utils.fusion import fuse_conv_bn_weights
+
+NORM_EPSILON: Final = 1e-5
+
+
+class ResNetTrunk(nn.Module):
+    """Grey images (N, 1, S, S) to the features of so many stages; the first has a side of S/4, each further one half.
+
+    The stem and the first stage never learn. They find edges, in faces as in anything else, and their large maps would
+    take a quarter of a step's time.
+    """
+
+    def __init__(self, stages: int) -> None:
+        from torchvision.models import resnet18
+
+        super().__init__()
+        whole = resnet18()
+        self.stem = nn.Conv2d(1, whole.conv1.out_channels, 7, stride=2, padding=3)
+        self.pool = whole.maxpool
+        self.stages = nn.Sequential(*(whole.get_submodule(f"layer{n + 1}") for n in range(stages)))
+        for fixed in (self.stem, self.stages[0]):
+            fixed.requires_grad_(requires_grad=False)
+
+    def train(self, mode: bool = True) -> Self:  # noqa: FBT001, FBT002 - torch's signature
+        """The first stage keeps its statistics as well."""
+        super().train(mode)
+        self.stages[0].eval()
+        return self
+
+    def forward(self, images: Tensor) -> Tensor:
+        """As ResNet-18 answers to an image of three equal channels."""
+        return cast("Tensor", self.stages(functional.relu(self.pool(self.stem(images)))))
+
+    def take(self, weights: Mapping[str, Tensor]) -> None:
+        """Load the weights of a whole ResNet-18 for colour images, by torchvision's names."""
+        mean, variance, scale, shift = (
+            weights[f"bn1.{name}"] for name in ("running_mean", "running_var", "weight", "bias")
+        )
+        grey = weights["conv1.weight"].sum(dim=1, keepdim=True)
+        kernel, bias = fuse_conv_bn_weights(grey, None, mean, variance, NORM_EPSILON, scale, shift)
+        self.stem.load_state_dict({"weight": kernel, "bias": bias})
+        for number, stage in enumerate(self.stages, start=1):
+            stage.load_state_dict({name: weights[f"layer{number}.{name}"] for name in stage.state_dict()})

@@ -1,0 +1,50 @@
+"""What ResNet-18 learned from ImageNet: one published file, known by its hash."""
+
+from __future__ import annotations
+
+import hashlib
+from pathlib import Path
+from typing import Final
+
+from safetensors.torch import load_file
+from torch import Tensor
+
+from ..errors import CheckpointError, MissingPackageError
+
+REPOSITORY: Final = "timm/resnet18.a1_in1k"
+"""At huggingface.co; Wightman et al. 2021, Apache-2.0."""
+REVISION: Final = "491b427b45c94c7fb0e78b5474cc919aff584bbf"
+FILE: Final = "model.safetensors"
+SHA256: Final = "80c49dee3da4822c009c5a7fe591e9223c5a2cfcf95a4067ca4dfb5a7b89c612"
+
+
+def open_resnet_weights(path: Path | None) -> dict[str, Tensor]:
+    """The trained ResNet-18 from a file; None: from huggingface.co, or from its cache on this machine.
+
+    Raises:
+        MissingPackageError: no file is named, and nothing is installed to download it with.
+        CheckpointError: it cannot be had, or is another file.
+    """
+    path = path or _download()
+    with path.open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256").hexdigest()
+    if digest != SHA256:
+        raise CheckpointError(f"{path} is not {FILE} of {REPOSITORY}", expected=SHA256, got=digest)
+    return load_file(path)
+
+
+def _download() -> Path:
+    by_hand = f"name {FILE} of huggingface.co/{REPOSITORY} with --resnet-weights"
+    try:
+        from huggingface_hub import hf_hub_download
+    except ImportError as error:
+        raise MissingPackageError(
+            "cannot download ResNet-18",
+            expected="the package huggingface-hub",
+            got=str(error),
+            hint=f"pip install 'facechain-node[pretrained]', or {by_hand}",
+        ) from error
+    try:
+        return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
+    except Exception as error:  # those of its HTTP library pass through, and that changes between releases
+        raise CheckpointError("cannot download ResNet-18", got=str(error), hint=by_hand) from error

@@ -1,0 +1,60 @@
+import json
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from facechain.cli.main import run
+from facechain.gan.errors import ConfigError, ProducerError
+from facechain.gan.expression.checkpoints import FORMAT, load_classifier, save_classifier
+from facechain.gan.expression.config import TINY
+from facechain.gan.expression.inference import predict
+from facechain.gan.expression.joining import join_classifiers
+from facechain.gan.expression.network import ExpressionClassifier
+from facechain.gan.model.checkpoints import read_model, write_model
+
+
+def untrained(path, digest, **changes):
+    config = replace(TINY, classifier=replace(TINY.classifier, **changes))
+    save_classifier(
+        path, ExpressionClassifier(config.classifier), config, images_seen=5, training_digest=digest
+    )
+    return path
+
+
+def test_each_network_of_a_joined_file_counts_alike(expression_run, expression_faces, cpu, tmp_path, capsys):
+    other = untrained(tmp_path / "other", expression_faces.digest, enlarged=32)
+    two, three = tmp_path / "new" / "two", tmp_path / "three"
+    assert run(["expression", "join", str(expression_run), str(other), "--out", str(two), "--json"]) == 0
+    told = json.loads(capsys.readouterr().out)
+    assert (told["networks"], told["classifier_sha256"]) == (2, load_classifier(two).digest.hex())
+    assert join_classifiers([other, two], three).images_seen == TINY.total_images + 10
+    first, second, of_two, of_three = (
+        predict(load_classifier(path).module, expression_faces.images, cpu)
+        for path in (expression_run, other, two, three)
+    )
+    assert np.abs(first - second).max() > 0.3
+    assert np.allclose(of_two, (first + second) / 2, atol=1e-6)
+    assert np.allclose(of_three, (first + 2 * second) / 3, atol=1e-6)
+
+
+def test_what_does_not_belong_together_is_not_joined(expression_run, expression_faces, tmp_path):
+    refused = {
+        "at least 2, got 1": [],
+        "at most 8, got 9": [expression_run] * 8,
+        "trained on other data": [untrained(tmp_path / "a", "11" * 32)],
+        "expected 24, got 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
+    }
+    for told, others in refused.items():
+        with pytest.raises(ConfigError, match=told):
+            join_classifiers([expression_run, *others], tmp_path / "out")
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize("partners, told", [(3, "a list"), ([3], "must be an object"), ([], "does not fit")])
+def test_a_file_that_misnames_its_networks_is_refused(partners, told, expression_run, tmp_path):
+    path = join_classifiers([expression_run] * 2, tmp_path / "two").path
+    found = read_model(path, what="classifier", form=FORMAT)
+    write_model(path, found.weights, {**found.about, "partners": partners})
+    with pytest.raises(ProducerError, match=told):
+        load_classifier(path)
