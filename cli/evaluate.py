@@ -7,12 +7,18 @@ import click
 
 from .common.options import LongNameOption, examples, json_option
 from .common.output import emit
-from .common.producer_options import checkpoint_option, device_option, load_faces, step_bars
+from .common.producer_options import (
+    checkpoint_option,
+    device_option,
+    load_faces,
+    resnet_weights_option,
+    step_bars,
+)
 
 if TYPE_CHECKING:
     from ..gan.metrics.evaluate import Evaluation
 
-NETWORKS = ("efficientnet-lite0", "inception", "dlib-face")
+NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18")
 
 
 @click.command(
@@ -61,6 +67,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face")
     help="What an earlier 'evaluate --out' of the same generator wrote; its figures that are not taken again are kept.",
 )
 @click.option("--out", type=click.Path(path_type=Path), help="Folder for evaluation.json and its pictures.")
+@resnet_weights_option
 @device_option
 @json_option
 def evaluate(
@@ -70,6 +77,7 @@ def evaluate(
     count: int,
     names: tuple[str, ...],
     inception_weights: Path | None,
+    resnet_weights: Path | None,
     holdout_share: float,
     rounds: int,
     seed: int,
@@ -93,7 +101,10 @@ def evaluate(
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()
-    networks = [open_network(name, inception_weights=inception_weights) for name in asked]
+    networks = [
+        open_network(name, inception_weights=inception_weights, resnet_weights=resnet_weights)
+        for name in asked
+    ]
     loaded, stages = open_generator(checkpoint)
     faces = load_faces(data, loaded.config.generator.resolution)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)

@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
 """Options that decide the weights."""
 
-PRESETS = ("ppsa-plus", "ppsa-perceptual", "ppsa-paper", "r3-attn-32", "r3-attn-64", "tiny")
-IMPROVES = "ppsa-perceptual"
-"""The preset whose rate of learning is too low for random weights."""
+PRESETS = ("ppsa-plus", "ppsa-perceptual", "ppsa-matching", "ppsa-paper", "r3-attn-32", "r3-attn-64", "tiny")
+IMPROVES = ("ppsa-perceptual", "ppsa-matching")
+"""The presets whose rate of learning is too low for random weights."""
 
 
 @click.command(
@@ -237,9 +237,9 @@ def _open_start(names: tuple[str, ...]) -> "Start | None":
 
 
 def _check_weights(config: "TrainingConfig") -> None:
-    if config.preset == IMPROVES and not config.start_sha256:
+    if config.preset in IMPROVES and not config.start_sha256:
         raise click.UsageError(
-            f"{IMPROVES} improves a trained generator. Name one: --from RUN, or --from embedded."
+            f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded."
         )
 
 

@@ -7,7 +7,6 @@ distance called FID.
 from __future__ import annotations
 
 import hashlib
-import importlib.util
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,24 +19,29 @@ from PIL import Image
 
 from ..data.datasets import Pixels
 from ..errors import ConfigError, MissingPackageError
+from ..model import face_embedding
+from ..model.imagenet import IMAGENET_MEAN, IMAGENET_STD
+from ..model.resnet_weights import SHA256 as RESNET_SHA256
+from ..model.resnet_weights import open_resnet_weights
+from .frechet import INPUT_SIDE, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER
-from .frechet import extract_features, open_extractor
 
 EFFICIENTNET = "efficientnet-lite0"
 INCEPTION = "inception"
 DLIB_FACE = "dlib-face"
-NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE)
+RESNET18 = "resnet18"
+NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18)
 
 CANONICAL_INCEPTION = "6726825d"
 """First digits of the SHA-256 of torch-fidelity's conversion of the 2015 TensorFlow weights."""
 INCEPTION_FILE = "weights-inception-2015-12-05-6726825d.pth"
 INCEPTION_RESIZER = "tensorflow1-bilinear-299"
 INCEPTION_BATCH = 32
-DLIB_PACKAGE = "face_recognition_models"
-DLIB_FILE = "models/dlib_face_recognition_resnet_model_v1.dat"
-DLIB_SIDE = 150
+DLIB_PACKAGE = face_embedding.PACKAGE
+DLIB_FILE = face_embedding.FILE
+DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
-DLIB_BATCH = 16
+DLIB_BATCH = 8
 
 Floats = NDArray[np.float64]
 OnImages = Callable[[int], object]
@@ -67,7 +71,9 @@ class FeatureNetwork(Protocol):
         """Features of (N, H, W, 3) uint8 images."""
 
 
-def open_network(name: str, *, inception_weights: Path | None = None) -> FeatureNetwork:
+def open_network(
+    name: str, *, inception_weights: Path | None = None, resnet_weights: Path | None = None
+) -> FeatureNetwork:
     """Load a network by one of `NAMES`.
 
     Raises:
@@ -79,6 +85,8 @@ def open_network(name: str, *, inception_weights: Path | None = None) -> Feature
         return InceptionV3(inception_weights or _cached_inception())
     if name == DLIB_FACE:
         return DlibFace()
+    if name == RESNET18:
+        return ResNet18(resnet_weights)
     raise ConfigError("unknown feature network", expected=", ".join(NAMES), got=name)
 
 
@@ -127,10 +135,10 @@ class InceptionV3:
 
 
 class DlibFace:
-    """dlib's face embedding, 128 values: closeness in it is likeness of persons. About 85 ms an image on a CPU.
+    """dlib's face embedding, 128 values: closeness in it is likeness of persons.
 
     Raises:
-        ConfigError: dlib or its weights are not installed.
+        ConfigError: its weights are not installed.
     """
 
     name = "dlib_face"
@@ -138,41 +146,55 @@ class DlibFace:
     resizer = DLIB_RESIZER
 
     def __init__(self) -> None:
-        found = importlib.util.find_spec(DLIB_PACKAGE)  # importing it would need an old setuptools
-        try:
-            import dlib
-        except ImportError as error:
-            raise _missing_dlib(str(error)) from error
-        if found is None or not found.submodule_search_locations:
-            raise _missing_dlib(f"no package {DLIB_PACKAGE}")
-        path = Path(found.submodule_search_locations[0]) / DLIB_FILE
-        self.weights_sha256 = _digest(path)
-        self._model = dlib.face_recognition_model_v1(str(path))
+        self._module = face_embedding.FaceEmbedding()
+        self.weights_sha256 = face_embedding.SHA256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Embeddings (N, 128) of faces that fill their images."""
-        found = []
-        for start in range(0, len(images), DLIB_BATCH):
-            chunk = images[start : start + DLIB_BATCH]
-            found.append(
-                np.asarray(self._model.compute_face_descriptor([_enlarged(image) for image in chunk]))
-            )
-            on_images(len(chunk))
-        return Features(pooled=np.concatenate(found).astype(np.float64))
+        return _enlarged_features(lambda part: self._module(part * 2 - 1), images, DLIB_SIDE, on_images)
 
 
-def _enlarged(image: Pixels) -> Pixels:
-    resized = Image.fromarray(image).resize((DLIB_SIDE, DLIB_SIDE), Image.Resampling.BICUBIC)
-    return np.asarray(resized, dtype=np.uint8)
+class ResNet18:
+    """ImageNet features, 512 values, of a network through which no preset teaches a generator.
+
+    Raises:
+        ProducerError: see `open_resnet_weights`.
+    """
+
+    name = RESNET18
+    canonical = False
+    resizer = f"pillow-bicubic-{INPUT_SIDE}"
+    weights_sha256 = RESNET_SHA256
+
+    def __init__(self, weights: Path | None) -> None:
+        from torchvision.models import resnet18
+        from torchvision.transforms import Normalize
+
+        network = resnet18()
+        network.load_state_dict(open_resnet_weights(weights))
+        network.fc = torch.nn.Identity()
+        self._module = torch.nn.Sequential(Normalize(IMAGENET_MEAN, IMAGENET_STD), network)
+        self._module.eval().to(memory_format=torch.channels_last)
+
+    def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
+        """Pooled features (N, 512)."""
+        return _enlarged_features(self._module, images, INPUT_SIDE, on_images)
 
 
-def _missing_dlib(got: str) -> MissingPackageError:
-    return MissingPackageError(
-        "the face embedding is not installed",
-        expected="dlib-bin and face-recognition-models",
-        got=got,
-        hint="pip install 'facechain-node[face]'",
-    )
+@torch.inference_mode()
+def _enlarged_features(
+    network: Callable[[torch.Tensor], torch.Tensor], images: Pixels, side: int, on_images: OnImages
+) -> Features:
+    """What a network for (N, 3, side, side) in [0, 1] says about images that Pillow has resized."""
+    found = []
+    for start in range(0, len(images), DLIB_BATCH):
+        large = [
+            np.asarray(Image.fromarray(image).resize((side, side), Image.Resampling.BICUBIC))
+            for image in images[start : start + DLIB_BATCH]
+        ]
+        found.append(network(torch.from_numpy(np.stack(large)).permute(0, 3, 1, 2) / 255).double().numpy())
+        on_images(len(large))
+    return Features(pooled=np.concatenate(found))
 
 
 def _cached_inception() -> Path:

@@ -28,6 +28,8 @@ LEARNING_RATE_MAX = 1.0
 MAX_NOISE = 1_000.0
 MAX_FAKE_STEPS = 64
 MAX_START_PARTS = 15
+MIN_MATCHING_SIDE = 32
+MAX_MATCHING_SIDE = 512
 PRIVACY_RANGES = (("epsilon", 0.0, 100.0), ("delta", 0.0, 1e-3), ("clip", 0.0, 1_000.0))
 """Fields of `PrivacyConfig` with what they must exceed and may reach."""
 
@@ -250,9 +252,13 @@ class TrainingConfig:
     """Images after which the generator begins to learn; until then it only feeds the discriminator."""
     shift: int = 0
     """The discriminator sees each image moved by up to so many pixels either way, at random."""
+    matching_side: int = 0
+    """The generator learns to match the moments of real faces' features, which are taken of images enlarged to this side;
+    0: it learns from the discriminator."""
 
     def __post_init__(self) -> None:
         self._check_start()
+        self._check_matching()
         if not 1 <= self.batch <= MAX_BATCH:
             raise ConfigError("batch size", expected=f"1..{MAX_BATCH}", got=str(self.batch))
         if self.total_images < self.batch:
@@ -276,6 +282,24 @@ class TrainingConfig:
                 "generator and discriminator differ in resolution",
                 expected=str(self.generator.resolution),
                 got=str(self.discriminator.resolution),
+            )
+
+    def _check_matching(self) -> None:
+        if not self.matching_side:
+            return
+        if not MIN_MATCHING_SIDE <= self.matching_side <= MAX_MATCHING_SIDE:
+            raise ConfigError(
+                "matching_side",
+                expected=f"0, or {MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}",
+                got=str(self.matching_side),
+            )
+        if self.shift:
+            raise ConfigError("shift with a matching_side", expected="0", got=str(self.shift))
+        if self.privacy.active:
+            raise ConfigError(
+                "private training cannot match moments, which come from real faces without noise",
+                expected="matching_side=0",
+                got=str(self.matching_side),
             )
 
     def _check_start(self) -> None:

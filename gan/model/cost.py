@@ -10,8 +10,10 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.flop_counter import flop_registry
 
 from .config import LossKind, TrainingConfig
+from .face_embedding import FaceEmbedding
 from .losses import gradient_penalty
 from .networks import make_discriminator, make_generator, parameter_count
+from .pooled_features import PooledFeatures
 
 BYTES_PER_WEIGHT = 16
 """float32 weight, gradient and both Adam moments."""
@@ -28,7 +30,10 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
     latents = torch.randn(2, config.generator.latent_dimension)
     with _Counter() as update:
         fake = generator(latents)
-        if config.loss.single_pass:
+        if config.matching_side:
+            discriminator(torch.cat([fake, fake]).detach()).sum().backward()
+            (PooledFeatures(config.matching_side)(fake).sum() + FaceEmbedding()(fake).sum()).backward()
+        elif config.loss.single_pass:
             discriminator(torch.cat([fake.detach(), fake])).sum().backward()
         else:
             _update_apart(config, discriminator, fake)

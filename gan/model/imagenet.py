@@ -8,11 +8,15 @@ from typing import cast
 
 import torch
 from torch import nn
+from torch.nn.utils.fusion import fuse_conv_bn_eval
 
 from ..errors import MissingPackageError
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
 IMAGENET_STD = (0.229, 0.224, 0.225)
+DEPTHWISE, PROJECT = "_depthwise_conv", "_project_conv"
+NORMS = {"_expand_conv": "_bn0", DEPTHWISE: "_bn1", PROJECT: "_bn2"}
+"""Convolutions of a block, each with the normalisation that follows."""
 
 
 def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module, Path]:
@@ -38,3 +42,20 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
     network = EfficientNet.from_name(f"efficientnet-lite{number}", image_size=side)
     network.load_state_dict(torch.load(path, map_location="cpu", weights_only=True))
     return cast("nn.Module", network.eval()), path
+
+
+def fuse_block(block: nn.Module) -> dict[str, nn.Conv2d]:
+    """Move each normalisation into the weights before it; returns the convolutions by name."""
+    parts = dict(block.named_children())
+    found = {}
+    for name, norm in NORMS.items():
+        if name in parts:
+            found[name] = fused(parts[name], parts[norm])
+            setattr(block, name, found[name])
+            setattr(block, norm, nn.Identity())
+    return found
+
+
+def fused(convolution: nn.Module, norm: nn.Module) -> nn.Conv2d:
+    """One convolution that does the work of both."""
+    return fuse_conv_bn_eval(cast("nn.Conv2d", convolution), cast("nn.BatchNorm2d", norm))

@@ -7,16 +7,13 @@ hold them instead of R1 and R2.
 
 from __future__ import annotations
 
-from typing import cast
-
 import torch
 from torch import Tensor, nn
 from torch.nn import functional
-from torch.nn.utils.fusion import fuse_conv_bn_eval
 from torch.nn.utils.parametrizations import spectral_norm
 
 from .config import BASE_RESOLUTION, DiscriminatorConfig
-from .imagenet import IMAGENET_MEAN, IMAGENET_STD, open_efficientnet
+from .imagenet import DEPTHWISE, IMAGENET_MEAN, IMAGENET_STD, PROJECT, fuse_block, fused, open_efficientnet
 from .layers import RGB, initialize
 
 ENLARGED = 2
@@ -24,9 +21,6 @@ ENLARGED = 2
 DEVIATIONS = (14.7, 13.3, 10.2, 3.8)
 """Of each stage's features, over faces of 32x32."""
 HEAD_WIDTH = 64
-DEPTHWISE, PROJECT = "_depthwise_conv", "_project_conv"
-NORMS = {"_expand_conv": "_bn0", DEPTHWISE: "_bn1", PROJECT: "_bn2"}
-"""Convolutions of a block, each with the normalisation that follows."""
 
 
 class PerceptualDiscriminator(nn.Module):
@@ -64,12 +58,12 @@ class FrozenFeatures(nn.Module):
         network, _ = open_efficientnet(1, side=side, extra="perceptual")
         parts = dict(network.named_children())
         self._side = side
-        self.stem = _fused(parts["_conv_stem"], parts["_bn0"])
+        self.stem = fused(parts["_conv_stem"], parts["_bn0"])
         stages: list[list[nn.Module]] = []
         self.channels: list[int] = []
         """Of what each stage gives, at a quarter of the side, an eighth, and so on."""
         for block in parts["_blocks"].children():
-            convolutions = _fuse(block)
+            convolutions = fuse_block(block)
             if not stages or (convolutions[DEPTHWISE].stride[0] > 1 and len(stages[0]) > 1):
                 stages.append([])
                 self.channels.append(0)
@@ -91,22 +85,6 @@ class FrozenFeatures(nn.Module):
             passed = stage(passed)
             found.append(passed / deviation)
         return found
-
-
-def _fuse(block: nn.Module) -> dict[str, nn.Conv2d]:
-    """Move each normalisation into the weights before it; returns the convolutions by name."""
-    parts = dict(block.named_children())
-    found = {}
-    for name, norm in NORMS.items():
-        if name in parts:
-            found[name] = _fused(parts[name], parts[norm])
-            setattr(block, name, found[name])
-            setattr(block, norm, nn.Identity())
-    return found
-
-
-def _fused(convolution: nn.Module, norm: nn.Module) -> nn.Conv2d:
-    return fuse_conv_bn_eval(cast("nn.Conv2d", convolution), cast("nn.BatchNorm2d", norm))
 
 
 def _feature_head(channels: int, side: int, config: DiscriminatorConfig) -> nn.Module:

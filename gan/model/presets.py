@@ -92,6 +92,23 @@ With twice the `generator_share`, faces came nearer to real ones in the features
 those of dlib.
 """
 
+PPSA_MATCHING = replace(
+    PPSA_PERCEPTUAL,
+    preset="ppsa-matching",
+    optimizer=OptimizerConfig(
+        learning_rate=1e-3, learning_rate_end=3e-4, beta1=0.5, beta2=0.99, generator_share=0.04
+    ),
+    batch=16,
+    total_images=7_200,
+    ema_ramp=0.12,
+    shift=0,
+    matching_side=224,
+)
+"""For finishing a generator that no longer gains from a discriminator.
+
+With the last layer alone, at a side of 128, faces came nearer to real ones only in the network that taught them.
+"""
+
 R3_ATTN_32 = TrainingConfig(
     preset="r3-attn-32",
     generator=GeneratorConfig(
@@ -157,7 +174,8 @@ TINY = TrainingConfig(
 )
 
 PRESETS = {
-    config.preset: config for config in (PPSA_PAPER, PPSA_PLUS, PPSA_PERCEPTUAL, R3_ATTN_32, R3_ATTN_64, TINY)
+    config.preset: config
+    for config in (PPSA_PAPER, PPSA_PLUS, PPSA_PERCEPTUAL, PPSA_MATCHING, R3_ATTN_32, R3_ATTN_64, TINY)
 }
 
 PAPER_DEVIATIONS = (

@@ -200,7 +200,7 @@ def _calibration(held_out: FaceSet, share: float, images: int) -> tuple[Calibrat
 
 def _discriminator(folder: Path, loaded: LoadedGenerator) -> tuple[torch.nn.Module | None, tuple[str, ...]]:
     """The discriminator of the same step, if the run folder still has it and the generator learned from it."""
-    if loaded.images_seen <= loaded.config.discriminator_lead_images:
+    if loaded.config.matching_side or loaded.images_seen <= loaded.config.discriminator_lead_images:
         return None, ("discriminator: the generator has learned nothing from it",)
     newest = newest_state(folder)
     if newest is None:

@@ -53,6 +53,7 @@ from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, Group
 from .event_log import EventLog
 from .loop import Tick, train
+from .matching import MatchingTrainer
 from .private.secret import SecretFolder
 from .start import Start
 from .step import Trainer
@@ -132,7 +133,8 @@ class TrainingRun:
 
     def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
         if not config.privacy.active:
-            return Trainer(config, self.training.images, device, group=self.group, compiled=compiled)
+            kind = MatchingTrainer if config.matching_side else Trainer
+            return kind(config, self.training.images, device, group=self.group, compiled=compiled)
         from .private.step import open_private_trainer, settle
 
         return open_private_trainer(

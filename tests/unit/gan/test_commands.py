@@ -216,6 +216,7 @@ def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> 
         ("train", ["--data", "empty", "--out", "run", "--preset", "tiny"]),
         ("train", ["--data", "missing"]),
         ("train", ["--data", "missing", "--out", "run", "--preset", "ppsa-perceptual"]),
+        ("train", ["--data", "missing", "--out", "run", "--preset", "ppsa-matching"]),
         ("train", ["--dry-run", "--set", "batch=many"]),
         ("generate", ["--count", "1", "--out", "out", "--checkpoint", "empty"]),
         ("cluster", ["--images", "empty", "--out", "out"]),

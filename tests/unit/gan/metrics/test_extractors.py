@@ -1,12 +1,18 @@
 from pathlib import Path
 
+import dlib
 import numpy as np
 import pytest
 import torch
+from PIL import Image
+from safetensors.torch import load_file
 from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
+from torchvision.models import ResNet18_Weights, resnet18
+from torchvision.transforms import InterpolationMode
 
-from facechain.gan.errors import ConfigError
+from facechain.gan.errors import CheckpointError, ConfigError
 from facechain.gan.metrics.extractors import INCEPTION_FILE, DlibFace, InceptionV3, open_network
+from facechain.gan.model import face_embedding
 from support.faces import made_faces
 
 IMAGES = made_faces(people=3, per_person=1, side=32).images
@@ -72,6 +78,29 @@ def test_the_face_embedding_is_nearer_for_an_image_than_for_another() -> None:
     assert found.shape == (4, 128)
     assert np.linalg.norm(found[0] - found[3]) < np.linalg.norm(found[0] - found[1])
     assert (network.name, network.canonical) == ("dlib_face", False)
+
+
+def test_the_face_embedding_is_what_dlib_computes() -> None:
+    own = dlib.face_recognition_model_v1(str(face_embedding.weights_path()))
+    large = [
+        np.array(Image.fromarray(image).resize((150, 150), Image.Resampling.BICUBIC)) for image in IMAGES
+    ]
+    assert np.allclose(DlibFace().features(IMAGES).pooled, own.compute_face_descriptor(large), atol=1e-5)
+
+
+def test_another_file_of_dlib_is_not_taken_for_the_embedding(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(face_embedding, "FILE", "models/mmod_human_face_detector.dat")
+    with pytest.raises(CheckpointError, match="not dlib's face embedding"):
+        DlibFace()
+
+
+def test_resnet_gives_the_features_that_its_classes_are_read_from(resnet_file: Path) -> None:
+    whole = resnet18().eval().requires_grad_(False)
+    whole.load_state_dict(load_file(resnet_file))
+    prepare = ResNet18_Weights.DEFAULT.transforms(resize_size=224, interpolation=InterpolationMode.BICUBIC)
+    expected = whole(torch.stack([prepare(Image.fromarray(image)) for image in IMAGES]))
+    found = open_network("resnet18", resnet_weights=resnet_file).features(IMAGES).pooled
+    torch.testing.assert_close(whole.fc(torch.from_numpy(found).float()), expected, atol=1e-3, rtol=1e-3)
 
 
 def test_an_unknown_network_is_refused() -> None:

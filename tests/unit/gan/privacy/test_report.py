@@ -184,10 +184,14 @@ def test_runs_that_misread_their_data_are_told_and_not_judged(
         report_on(folder, twice, device=cpu, options=OPTIONS)
 
 
+@pytest.mark.parametrize(
+    "changes",
+    [{"discriminator_lead_images": ROOMY.total_images}, {"matching_side": 32, "total_images": ROOMY.batch}],
+)
 def test_a_discriminator_that_taught_the_generator_nothing_says_nothing_about_it(
-    faces: FaceSet, cpu: Device, tmp_path: Path
+    changes: dict[str, int], faces: FaceSet, cpu: Device, tmp_path: Path
 ) -> None:
-    config = replace(ROOMY, discriminator_lead_images=ROOMY.total_images)
+    config = replace(ROOMY, **changes)
     TrainingRun(tmp_path, config=config, faces=faces, device=cpu, holdout_share=HOLDOUT).run()
     report = report_on(tmp_path, faces, options=OPTIONS, device=cpu)
     assert "learned nothing" in report.missing[0]

@@ -24,6 +24,18 @@ UNDECIDED = "discriminator.score.bias"
 LAUNCHER = ("torch.distributed.run", "--standalone", "--nproc-per-node", "2", "-m", "facechain.cli")
 
 
+def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
+    finished = subprocess.run(
+        [sys.executable, "-m", *LAUNCHER, *words],
+        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
+        capture_output=True,
+        timeout=DEADLINE_SECONDS,
+        check=False,
+    )
+    assert finished.returncode == 0, finished.stderr.decode()
+    return finished
+
+
 def weights(run: Path) -> dict[str, torch.Tensor]:
     state = newest_state(run)
     assert state is not None
@@ -39,14 +51,7 @@ def test_two_processes_train_what_one_trains_and_one_resumes_it(tmp_path: Path) 
     data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
     options = ["train", "--data", str(data), "--device", "cpu", "--json", "--out"]
     length = ["--preset", "tiny", "--images", "96", "--checkpoint-images", "48"]
-    finished = subprocess.run(
-        [sys.executable, "-m", *LAUNCHER, *options, str(tmp_path / "two"), *length],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
-        capture_output=True,
-        timeout=DEADLINE_SECONDS,
-        check=False,
-    )
-    assert finished.returncode == 0, finished.stderr.decode()
+    finished = launch(*options, str(tmp_path / "two"), *length)
     told = json.loads(finished.stdout[finished.stdout.index(b"{") :])  # gloo greets before it
     assert (told["processes"], told["images_seen"]) == (2, 96)
     two = weights(tmp_path / "two")
@@ -65,6 +70,18 @@ def test_two_processes_train_what_one_trains_and_one_resumes_it(tmp_path: Path) 
     assert [row["images_seen"] for row in rows[1]] == [48, 96]
     for alone, shared in zip(*rows, strict=True):
         assert shared["d_loss"] == pytest.approx(alone["d_loss"], rel=1e-3)
+
+
+def test_two_processes_match_the_moments_that_one_matches(tmp_path: Path) -> None:
+    data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
+    options = ["train", "--data", str(data), "--device", "cpu", "--preset", "tiny", "--images", "8"]
+    options += ["--set", "matching_side=32", "--out"]
+    launch(*options, str(tmp_path / "two"))
+    assert run([*options, str(tmp_path / "one")]) == 0
+    one, two = (load_state(newest_state(tmp_path / name)) for name in ("one", "two"))
+    torch.testing.assert_close(one["generated_persons"], two["generated_persons"], rtol=1e-3, atol=1e-3)
+    alone, shared = (state["g_adam"]["state"][0]["exp_avg"] for state in (one, two))
+    assert (alone - shared).norm() < 0.05 * alone.norm()
 
 
 def test_a_share_is_its_part_of_the_batch() -> None:

@@ -1,0 +1,139 @@
+"""A training step in which the generator matches the moments of real faces' features instead of fooling the discriminator.
+
+A discriminator judges one face at a time and lets a generator be narrower than people are; a covariance does not. The
+discriminator still learns, so that evaluation has a judge, but it teaches nothing.
+
+Two networks give the features. One that knows objects, left alone, overdraws eyes and brows; one that tells persons apart
+holds against that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import KW_ONLY, asdict, dataclass
+
+import torch
+from torch import Tensor, nn
+
+from ..data.datasets import HALF_RANGE, Pixels
+from ..device import Device
+from ..errors import DatasetError
+from ..model.checkpoints import state_tensors
+from ..model.config import TrainingConfig
+from ..model.face_embedding import FaceEmbedding
+from ..model.pooled_features import PooledFeatures
+from .distributed import ALONE, Group
+from .moments import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, GeneratedMoments, RealMoments, Transport
+from .step import Trainer, derive
+
+REAL_IMAGES = 3_000
+"""Training faces, drawn at random, whose moments are the goal."""
+IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
+"""Enlarged images in one pass; a processor's cache holds the layers of few."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Teacher:
+    network: nn.Module
+    _: KW_ONLY
+    axes_max: int
+    share: float
+    """Size of its slope at the pixels: the distances of two networks have no common unit."""
+
+    def features(self, images: Tensor) -> Tensor:
+        return torch.cat([self.network(part) for part in _parts(images)])
+
+
+class MatchingTrainer(Trainer):
+    """A `Trainer` for a configuration with a `matching_side`; `g_loss` sums the teachers' distances per feature."""
+
+    def __init__(
+        self,
+        config: TrainingConfig,
+        images: Pixels,
+        device: Device,
+        *,
+        group: Group = ALONE,
+        compiled: bool = False,
+    ) -> None:
+        super().__init__(config, images, device, group=group, compiled=compiled)
+        if len(images) < IMAGES_PER_AXIS:
+            raise DatasetError(
+                "too few faces to match", expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images))
+            )
+        where = device.torch_device
+        self._teachers = {
+            "patterns": _Teacher(PooledFeatures(config.matching_side).to(where), axes_max=128, share=1.0),
+            "persons": _Teacher(FaceEmbedding().to(where), axes_max=48, share=0.3),
+        }
+        self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
+
+    def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
+        self._update_discriminator(real, fake.detach(), noise)
+        self._update_generator(real, fake)
+
+    def _update_generator(self, real: Tensor, fake: Tensor) -> None:
+        if not self._moments:
+            self._measure()
+        slope = sum(self._ask(name, fake.detach()) for name in self._teachers)
+        self._g_adam.zero_grad(set_to_none=True)
+        fake.backward(slope / len(fake))  # type: ignore[no-untyped-call]
+        self.group.average_gradients(self.generator.parameters())
+        self._g_adam.step()
+
+    def _ask(self, name: str, fake: Tensor) -> Tensor:
+        """The slope of one teacher's distance at the images, which then count in its running moments."""
+        teacher, (goal, running) = self._teachers[name], self._moments[name]
+        transport = Transport(running, goal)
+        slopes, seen = [], []
+        for part in _parts(fake):
+            points = goal.place(teacher.network(part.requires_grad_()))
+            seen.append(points.detach())
+            slopes.append(torch.autograd.grad(points, part, transport.excess(seen[-1]))[0])
+        slope = torch.cat(slopes)
+        power = slope.square().mean()
+        newest = GeneratedMoments.of(torch.cat(seen), goal, around=running.mean)
+        self.group.average([newest.mean, newest.covariance, power])
+        self._moments[name] = goal, running.moved_to(newest, images=self.config.batch)
+        self._sums["g_loss"] += transport.distance / len(running.mean)
+        return slope * teacher.share / power.sqrt().clamp_min(LEAST)
+
+    @torch.no_grad()
+    def _measure(self) -> None:
+        """Take the moments before the generator's first update, when it has the weights that the run begins with."""
+        draw = torch.Generator().manual_seed(derive(self.config.seed, "matching", 0))
+        where = self.device.torch_device
+        chosen = torch.randperm(len(self._images), generator=draw)[:REAL_IMAGES]
+        real = self._images[chosen.to(where)] / HALF_RANGE - 1.0
+        if self.config.flip:
+            real[::2] = real[::2].flip(3)
+        count = min(COVARIANCE_IMAGES, len(real))
+        latents = torch.randn(count, self.config.generator.latent_dimension, generator=draw).to(where)
+        fake = torch.cat([self.generator(part) for part in torch.split(latents, self.config.batch)])
+        for name, teacher in self._teachers.items():
+            goal = RealMoments.of(teacher.features(real), axes_max=teacher.axes_max)
+            points = goal.place(teacher.features(fake))
+            self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
+
+    def state(self) -> dict[str, object]:
+        """With the moments, once they are measured."""
+        state = super().state()
+        for name, (goal, running) in self._moments.items():
+            state |= {f"real_{name}": asdict(goal), f"generated_{name}": asdict(running)}
+        return state
+
+    def restore(self, state: Mapping[str, object]) -> None:
+        """Continue from `state` without measuring again."""
+        super().restore(state)
+        where = self.device.torch_device
+        for name in self._teachers:
+            if f"real_{name}" in state:
+                goal, running = (
+                    {field: value.to(where) for field, value in state_tensors(state, part).items()}
+                    for part in (f"real_{name}", f"generated_{name}")
+                )
+                self._moments[name] = RealMoments(**goal), GeneratedMoments(**running)
+
+
+def _parts(images: Tensor) -> Sequence[Tensor]:
+    return torch.split(images, IMAGES_AT_ONCE[images.device.type])
