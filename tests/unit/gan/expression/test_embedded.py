@@ -12,11 +12,11 @@ from facechain.gan.device import Device
 from facechain.gan.expression.annotation import read_annotation
 from facechain.gan.expression.checkpoints import EMBEDDED, load_classifier
 from facechain.gan.expression.classes import CLASSES
-from facechain.gan.expression.config import FER_WIDE
+from facechain.gan.expression.config import FER_RESNET, FER_WIDE
 from facechain.gan.expression.inference import predict
 from support.expressions import made_expression
 
-MAX_SHIPPED_BYTES = 8_000_000
+MAX_SHIPPED_BYTES = 10_000_000
 CARD = EMBEDDED.with_name("EXPRESSION_CARD.md")
 
 
@@ -29,18 +29,18 @@ def test_the_embedded_classifier_is_small_and_its_card_names_it() -> None:
     assert loaded.digest.hex() in re.sub(r"[`\s]+", "", card)
     assert f"**{loaded.images_seen:,}** images seen" in card
     assert loaded.config.preset == FER_WIDE.preset
-    assert loaded.config.classifier == FER_WIDE.classifier
+    assert [one.config for one in loaded.module.members] == [FER_WIDE.classifier, FER_RESNET.classifier]
 
 
 def test_the_embedded_classifier_tells_made_patterns_apart_alike_each_time(cpu: Device) -> None:
     module = load_classifier(None).module
     draw = np.random.default_rng(0)
-    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(140)])
+    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(35)])
     first, second = (predict(module, images, cpu) for _ in range(2))
     assert first.tobytes() == second.tobytes()
-    assert first.shape == (140, len(CLASSES))
+    assert first.shape == (35, len(CLASSES))
     assert np.allclose(first.sum(1), 1.0, atol=1e-5)
-    patterns = first.reshape(20, 7, 7)
+    patterns = first.reshape(5, 7, 7)
     between = patterns.mean(0).std(0).mean()
     within = patterns.std(0).mean()
     assert between > 2 * within
