@@ -197,11 +197,13 @@ def test_an_existing_folder_is_not_overwritten(run_folder: Path, cpu: Device, tm
 def test_embedded_generator_is_small_complete_and_described() -> None:
     loaded, stages = open_generator(None)
     assert loaded.path.stat().st_size <= MAX_EMBEDDED_BYTES
-    parts = dict(stages[1].details)["start_parts"]
-    assert hash_of_parts(parts) == loaded.config.start_sha256
+    start, _ = open_generator(EARLIER / f"{dict(stages[1].details)['start_sha256']}.safetensors")
+    assert start.digest.hex() == loaded.config.start_sha256
+    card = (ASSETS / "MODEL_CARD.md").read_text()
+    parts = " ".join(line for line in card.splitlines() if len(line) == 64 and line.isalnum())
+    assert hash_of_parts(parts) == start.config.start_sha256
     assert (EARLIER / f"{parts.split()[0]}.safetensors").is_file()
     assert stages[1].artifact == loaded.digest
-    card = (ASSETS / "MODEL_CARD.md").read_text()
     assert "non-commercial" in card
     assert f"{loaded.images_seen:,}" in card
 

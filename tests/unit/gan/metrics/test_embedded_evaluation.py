@@ -38,7 +38,7 @@ def test_the_card_has_the_measured_distances() -> None:
 
 def test_the_card_has_the_discriminators_matrix_and_says_that_its_state_is_kept() -> None:
     told = Judgement.from_json(TOLD["discriminator"])
-    assert f"| {told.true_real} | {told.false_fake} |" in CARD
+    assert f"| {told.true_real:,} | {told.false_fake:,} |" in CARD
     assert f"| {told.false_real:,} | {told.true_fake:,} |" in CARD
     assert f"**{told.auc:.3f}** ({told.auc_interval[0]:.3f} to {told.auc_interval[1]:.3f};" in CARD
     assert "**not published**" in CARD
