@@ -35,12 +35,12 @@ def test_the_embedded_classifier_is_small_and_its_card_names_it() -> None:
 def test_the_embedded_classifier_tells_made_patterns_apart_alike_each_time(cpu: Device) -> None:
     module = load_classifier(None).module
     draw = np.random.default_rng(0)
-    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(35)])
+    images = np.stack([made_expression(number % 7, draw, side=48) for number in range(140)])
     first, second = (predict(module, images, cpu) for _ in range(2))
     assert first.tobytes() == second.tobytes()
-    assert first.shape == (35, len(CLASSES))
+    assert first.shape == (140, len(CLASSES))
     assert np.allclose(first.sum(1), 1.0, atol=1e-5)
-    patterns = first.reshape(5, 7, 7)
+    patterns = first.reshape(20, 7, 7)
     between = patterns.mean(0).std(0).mean()
     within = patterns.std(0).mean()
     assert between > 2 * within
