@@ -32,6 +32,7 @@ def test_the_transport_costs_the_frechet_distance_and_leaves_none():
     transport = Transport(GeneratedMoments.of(points, goal, around=points.mean(0)), goal)
     before = frechet_distance(points.numpy(), wanted.numpy())
     assert float(transport.distance) == pytest.approx(before, rel=1e-3)
+    assert float(transport.excess(points).square().sum(1).mean()) == pytest.approx(before, rel=1e-3)
     assert frechet_distance((points - transport.excess(points)).numpy(), wanted.numpy()) < 1e-4 * before
 
 
