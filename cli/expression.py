@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ..gan.expression.records import ExpressionTable
     from ..gan.expression.runs import ExpressionRun
 
-PRESETS = ("fer-wide", "fer-resnet", "fer-compact", "tiny")
+PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
 classifier_option = click.option(
     "--classifier",
@@ -63,6 +63,13 @@ def expression() -> None:
 @click.option("--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Network and recipe.")
 @resnet_weights_option
 @click.option(
+    "--from",
+    "parent",
+    type=click.Path(path_type=Path),
+    default=None,
+    help="Begin with the weights of this classifier or run, of the same preset and data.",
+)
+@click.option(
     "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
 )
 @click.option(
@@ -70,6 +77,12 @@ def expression() -> None:
     type=click.FloatRange(0, 1, min_open=True),
     default=None,
     help="Last share of the run, over which the learning rate falls. [default: the preset's]",
+)
+@click.option(
+    "--learning-rate",
+    type=click.FloatRange(0, 1, min_open=True),
+    default=None,
+    help="At its highest. [default: the preset's]",
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Decides initial weights, order and noise.")
 @click.option(
@@ -87,8 +100,10 @@ def train(
     out: Path,
     preset: str,
     resnet_weights: Path | None,
+    parent: Path | None,
     images: int | None,
     decay_share: float | None,
+    learning_rate: float | None,
     seed: int,
     checkpoint_images: int,
     resume: bool,
@@ -101,7 +116,9 @@ def train(
     A run that was interrupted continues with --resume exactly as if it had not been. Its --images and
     --decay-share may be changed as long as the learning rate has not begun to fall.
     """
-    config = _resolve(preset, seed=seed, total_images=images, decay_share=decay_share)
+    config = _resolve(
+        preset, seed=seed, total_images=images, decay_share=decay_share, learning_rate=learning_rate
+    )
     if dry_run:
         from ..gan.expression.config import to_json
 
@@ -115,7 +132,13 @@ def train(
     faces = _load(data, config.classifier.resolution, for_training=True)
     with held(out):
         run = ExpressionRun(
-            out, config=config, faces=faces, device=where, resume=resume, resnet_weights=resnet_weights
+            out,
+            config=config,
+            faces=faces,
+            device=where,
+            resume=resume,
+            resnet_weights=resnet_weights,
+            parent=parent,
         )
         counts = f"{len(run.training):,} faces for training, {len(run.selection):,} for selection"
         say(f"{preset}: {counts}; {where.name}")
@@ -144,8 +167,11 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
 @expression.command(epilog=examples("facechain expression join wide/ resnet/ --out both.safetensors"))
 @click.argument("classifiers", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
 @click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="File to write.")
+@click.option(
+    "--small", is_flag=True, help="Round the weights to 8 bits instead of 16, which halves the file."
+)
 @json_option
-def join(*, classifiers: tuple[Path, ...], out: Path, as_json: bool) -> None:
+def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool) -> None:
     """Make one classifier that answers with the mean of several.
 
     CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets gain most from each
@@ -153,7 +179,7 @@ def join(*, classifiers: tuple[Path, ...], out: Path, as_json: bool) -> None:
     """
     from ..gan.expression.joining import join_classifiers
 
-    joined = join_classifiers(classifiers, out)
+    joined = join_classifiers(classifiers, out, small=small)
     networks = len(joined.module.members)
     show(
         {"classifier": str(out), "classifier_sha256": joined.digest.hex(), "networks": networks},

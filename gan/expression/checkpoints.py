@@ -1,24 +1,24 @@
 """A classifier as one safetensors file that describes itself: configuration, training and selection inside.
 
-Kernels and matrices are stored as float16, the small vectors (biases, normalisation) as float32. What is measured
-is what was read back, so a number belongs to the file.
+Weights are rounded (`rounding`). What is measured is what was read back, so a number belongs to the file.
 """
 
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
 
 import torch
 
-from ..errors import CheckpointError
+from ..errors import CheckpointError, ConfigError
 from ..model.checkpoints import read_model, write_model
 from ..model.config import read_fields
 from .classes import CLASSES
 from .config import ClassifierConfig, ExpressionConfig, from_json, to_json
 from .network import ExpressionClassifier
+from .rounding import restored, rounded
 
 FORMAT: Final = "facechain-expression-1"
 EXPRESSION_FILE: Final = "expression.safetensors"
@@ -39,11 +39,27 @@ class LoadedClassifier:
     """SHA-256 of the file, 32 bytes: names the exact weights."""
     path: Path
 
+    def require_data(self, digest: str, *, of: str) -> None:
+        """Raise `ConfigError` unless it was trained on these data.
+
+        A file names one data set, and `evaluate` tells by it whether its images chose the checkpoint.
+        """
+        if self.training_digest != digest:
+            raise ConfigError(
+                f"{self.path} was trained on other data than {of}", expected=digest, got=self.training_digest
+            )
+
 
 def save_classifier(
-    path: Path, module: torch.nn.Module, config: ExpressionConfig, *, images_seen: int, training_digest: str
+    path: Path,
+    module: torch.nn.Module,
+    config: ExpressionConfig,
+    *,
+    images_seen: int,
+    training_digest: str,
+    small: bool = False,
 ) -> None:
-    """Write a classifier and its configuration as safetensors."""
+    """Write a classifier and its configuration as safetensors; `small`: in half the bytes."""
     about = {
         "format": FORMAT,
         "classes": list(CLASSES),
@@ -53,7 +69,7 @@ def save_classifier(
     }
     if isinstance(module, ExpressionClassifier) and module.partners:
         about["partners"] = [asdict(partner.config) for partner in module.members[1:]]
-    write_model(path, {name: _stored(value) for name, value in module.state_dict().items()}, about)
+    write_model(path, rounded(module.state_dict(), small=small), about)
 
 
 def load_classifier(path: Path | None) -> LoadedClassifier:
@@ -80,7 +96,7 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
         raise CheckpointError(f"partners in {chosen}", expected="a list", got=str(partners))
     for partner in partners:
         module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
-    found.fill(module)
+    replace(found, weights=restored(found.weights)).fill(module)
     return LoadedClassifier(
         module=module.to(memory_format=torch.channels_last),
         config=config,
@@ -96,7 +112,3 @@ def _check_size(path: Path) -> None:
         raise CheckpointError(
             "classifier file too large", expected=f"at most {MAX_FILE_BYTES} bytes", got=str(path)
         )
-
-
-def _stored(value: torch.Tensor) -> torch.Tensor:
-    return value.half() if value.is_floating_point() and value.ndim > 1 else value

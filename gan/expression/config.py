@@ -235,6 +235,15 @@ FER_RESNET: Final = dataclasses.replace(
 )
 """Begins with what ResNet-18 knows, so it needs fewer images than `fer-wide` and errs on other faces."""
 
+FER_RESNET_64: Final = dataclasses.replace(
+    FER_RESNET,
+    preset="fer-resnet-64",
+    classifier=dataclasses.replace(FER_RESNET.classifier, enlarged=64),
+    total_images=448_000,
+    decay_share=0.9,
+)
+"""Sees smaller faces, in half the time."""
+
 TINY: Final = dataclasses.replace(
     FER_COMPACT,
     preset="tiny",
@@ -259,7 +268,9 @@ TINY: Final = dataclasses.replace(
 )
 """For tests: seconds."""
 
-PRESETS: Final = {config.preset: config for config in (FER_WIDE, FER_RESNET, FER_COMPACT, TINY)}
+PRESETS: Final = {
+    config.preset: config for config in (FER_WIDE, FER_RESNET, FER_RESNET_64, FER_COMPACT, TINY)
+}
 
 
 def find_preset(name: str) -> ExpressionConfig:

@@ -12,10 +12,10 @@ from ..errors import ConfigError
 from .checkpoints import LoadedClassifier, load_classifier, save_classifier
 
 
-def join_classifiers(paths: Sequence[Path], out: Path) -> LoadedClassifier:
+def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -> LoadedClassifier:
     """Write the networks of these classifiers into one file, and read it back.
 
-    The file keeps the recipe of the first and counts the images that all of them saw.
+    The file keeps the recipe of the first and counts the images that all of them saw. `small`: 8 bits a weight.
 
     Raises:
         CheckpointError: one cannot be read.
@@ -25,13 +25,7 @@ def join_classifiers(paths: Sequence[Path], out: Path) -> LoadedClassifier:
         raise ConfigError("classifiers to join", expected="at least 2", got=str(len(paths)))
     first, *others = parts = [load_classifier(path) for path in paths]
     for other in others:
-        # A file names one data set: `evaluate` tells by it whether its images chose the checkpoint.
-        if other.training_digest != first.training_digest:
-            raise ConfigError(
-                f"{other.path} was trained on other data than {first.path}",
-                expected=first.training_digest,
-                got=other.training_digest,
-            )
+        other.require_data(first.training_digest, of=str(first.path))
         first.module.join(other.module)
     save_classifier(
         out,
@@ -39,5 +33,6 @@ def join_classifiers(paths: Sequence[Path], out: Path) -> LoadedClassifier:
         first.config,
         images_seen=sum(part.images_seen for part in parts),
         training_digest=first.training_digest,
+        small=small,
     )
     return load_classifier(out)

@@ -65,6 +65,7 @@ class ExpressionRun:
         device: where to compute.
         resume: continue from the newest checkpoint in `folder`.
         resnet_weights: file of ResNet-18, for a new run that begins with it; None: it is downloaded.
+        parent: classifier or run folder whose weights a new run begins with.
     """
 
     def __init__(
@@ -76,6 +77,7 @@ class ExpressionRun:
         device: Device,
         resume: bool,
         resnet_weights: Path | None = None,
+        parent: Path | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
         self.folder = folder
@@ -91,7 +93,11 @@ class ExpressionRun:
                     got=str(faces.usage_counts()),
                 )
         self.trainer = ExpressionTrainer(config, self.training, device)
-        if newest is None:
+        if newest is None and parent is not None:
+            earlier = load_classifier(parent)
+            earlier.require_data(faces.digest, of="this run")
+            self.trainer.start_from(earlier)
+        elif newest is None:
             self.trainer.start_trunk(resnet_weights)
         self._since = time.monotonic()
         self._since_step = 0
@@ -161,7 +167,7 @@ class ExpressionRun:
             folder / EXPRESSION_FILE,
             trainer.average.module,
             self.config,
-            images_seen=trainer.images_seen,
+            images_seen=trainer.inherited_images + trainer.images_seen,
             training_digest=self._faces.digest,
         )
         row = {

@@ -23,6 +23,7 @@ from ..model.config import differences
 from ..model.ema import AveragedModel
 from ..model.resnet_weights import open_resnet_weights
 from .augment import augment, standardize
+from .checkpoints import LoadedClassifier
 from .config import ExpressionConfig, Optimizer, from_json, to_json
 from .faces import UNLABELLED, LabelledFaces
 from .network import ExpressionClassifier
@@ -52,6 +53,7 @@ class ExpressionTrainer:
         self.config = config
         self.device = device
         self.step = 0
+        self.inherited_images = 0
         torch.manual_seed(_derive(config.seed, "init", 0))
         where = device.torch_device
         self.network = ExpressionClassifier(config.classifier).to(where).to(memory_format=torch.channels_last)
@@ -73,6 +75,23 @@ class ExpressionTrainer:
         if isinstance(trunk, ResNetTrunk):
             trunk.take(open_resnet_weights(weights))
             self.average.module.load_state_dict(self.network.state_dict())
+
+    def start_from(self, parent: LoadedClassifier) -> None:
+        """Take all weights of a trained classifier, before the first step.
+
+        Raises:
+            CheckpointError: it joins several networks, or its network has another shape.
+        """
+        shapes = [member.config for member in parent.module.members]
+        if shapes != [self.config.classifier]:
+            raise CheckpointError(
+                f"cannot begin with {parent.path}",
+                expected=f"one network of the preset {self.config.preset}",
+                got=parent.config.preset if len(shapes) == 1 else f"{len(shapes)} joined networks",
+            )
+        for module in (self.network, self.average.module):
+            module.load_state_dict(parent.module.state_dict())
+        self.inherited_images = parent.images_seen
 
     def _make_optimizer(self) -> torch.optim.Optimizer:
         config, groups = self.config, self._parameter_groups()
@@ -144,7 +163,7 @@ class ExpressionTrainer:
                 f"training diverged at image {self.images_seen}",
                 expected="a finite loss",
                 got=str(values["loss"]),
-                hint="start again with a lower learning rate",
+                hint="start again with a lower --learning-rate",
             )
         self._loss.zero_()
         self._right.zero_()
@@ -156,6 +175,7 @@ class ExpressionTrainer:
         return {
             "config": to_json(self.config),
             "step": self.step,
+            "inherited_images": self.inherited_images,
             "network": self.network.state_dict(),
             "average": self.average.module.state_dict(),
             self.config.optimizer.value: self._optimizer.state_dict(),
@@ -176,6 +196,7 @@ class ExpressionTrainer:
         self.average.module.load_state_dict(state_tensors(state, "average"))
         self._optimizer.load_state_dict(state_tensors(state, self.config.optimizer.value))
         self.step = step
+        self.inherited_images = int(str(state.get("inherited_images", 0)))
 
     def _check_same(self, before: ExpressionConfig, images_seen: int) -> None:
         if before == self.config:

@@ -3,6 +3,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+import torch
 
 from facechain.cli.main import run
 from facechain.gan.errors import ConfigError, ProducerError
@@ -11,6 +12,7 @@ from facechain.gan.expression.config import TINY
 from facechain.gan.expression.inference import predict
 from facechain.gan.expression.joining import join_classifiers
 from facechain.gan.expression.network import ExpressionClassifier
+from facechain.gan.expression.rounding import restored, rounded
 from facechain.gan.model.checkpoints import read_model, write_model
 
 
@@ -36,6 +38,35 @@ def test_each_network_of_a_joined_file_counts_alike(expression_run, expression_f
     assert np.abs(first - second).max() > 0.3
     assert np.allclose(of_two, (first + second) / 2, atol=1e-6)
     assert np.allclose(of_three, (first + 2 * second) / 3, atol=1e-6)
+
+
+def test_a_small_file_has_a_byte_for_each_weight_and_answers_alike(
+    expression_run, expression_faces, cpu, tmp_path
+):
+    whole = join_classifiers([expression_run] * 2, tmp_path / "whole")
+    assert (
+        run(["expression", "join", *[str(expression_run)] * 2, "--out", str(tmp_path / "small"), "--small"])
+        == 0
+    )
+    small = load_classifier(tmp_path / "small")
+    stored = read_model(small.path, what="classifier", form=FORMAT).weights
+    assert {stored[name].dtype for name, value in whole.module.named_parameters() if value.ndim > 1} == {
+        torch.int8
+    }
+    first, second = (predict(one.module, expression_faces.images, cpu) for one in (whole, small))
+    assert 0 < np.abs(first - second).max() < 0.02
+
+
+def test_each_output_is_rounded_by_its_own_step():
+    weights = torch.linspace(-1, 0.7, 50) * torch.tensor([[1000.0], [0.001], [0.0]])
+    errors = (restored(rounded({"w": weights}, small=True))["w"] - weights).abs().amax(1)
+    assert (errors <= weights.abs().amax(1) / 253).all()
+
+
+@pytest.mark.parametrize("steps", [{}, {"w.step": torch.ones(3)}])
+def test_whole_numbers_without_their_steps_are_refused(steps):
+    with pytest.raises(ProducerError, match="one for each output"):
+        restored({"w": torch.ones(3, 3, dtype=torch.int8), **steps})
 
 
 def test_what_does_not_belong_together_is_not_joined(expression_run, expression_faces, tmp_path):

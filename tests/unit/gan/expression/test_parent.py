@@ -1,0 +1,47 @@
+from dataclasses import replace
+
+import pytest
+import torch
+
+from facechain.cli.main import run
+from facechain.gan.errors import ProducerError
+from facechain.gan.expression.checkpoints import load_classifier
+from facechain.gan.expression.config import TINY
+from facechain.gan.expression.joining import join_classifiers
+from facechain.gan.expression.runs import ExpressionRun
+
+
+def test_a_run_begins_with_the_weights_of_its_parent(classifier, expression_data, tmp_path):
+    words = ["--data", expression_data, "--out", tmp_path, "--from", classifier.path, "--preset", "tiny"]
+    assert run(["expression", "train", *map(str, words), "--images", "64", "--learning-rate", "1e-9"]) == 0
+    child = load_classifier(tmp_path)
+    assert child.images_seen == classifier.images_seen + 64
+    torch.testing.assert_close(list(child.module.parameters()), list(classifier.module.parameters()))
+
+
+def test_such_a_run_resumes_without_its_parent(expression_run, expression_faces, cpu, tmp_path):
+    same = {"config": replace(TINY, total_images=128), "faces": expression_faces, "device": cpu}
+    whole, broken = (
+        ExpressionRun(tmp_path / name, resume=False, parent=expression_run, **same)
+        for name in ("whole", "broken")
+    )
+    whole.run()
+    assert not broken.run(stop=lambda: broken.trainer.step == 2).finished
+    ExpressionRun(broken.folder, resume=True, parent=tmp_path / "gone", **same).run()
+    first, second = (load_classifier(one.folder / "checkpoints" / "000000128") for one in (whole, broken))
+    assert first.digest == second.digest
+
+
+def test_a_parent_that_does_not_fit_is_refused(expression_run, expression_faces, cpu, tmp_path):
+    fitting = {"config": TINY, "faces": expression_faces, "parent": expression_run}
+    refused = {
+        "got 2 joined networks": {"parent": join_classifiers([expression_run] * 2, tmp_path / "two").path},
+        "preset other, got tiny": {
+            "config": replace(TINY, preset="other", classifier=replace(TINY.classifier, stem=4))
+        },
+        "other data than this run": {"faces": replace(expression_faces, digest="11" * 32)},
+    }
+    for told, change in refused.items():
+        with pytest.raises(ProducerError, match=told):
+            ExpressionRun(tmp_path / "run", device=cpu, resume=False, **fitting | change)
+    assert not (tmp_path / "run").exists()
