@@ -21,6 +21,7 @@ from ..data.datasets import Pixels
 from ..errors import ConfigError, MissingPackageError
 from ..model import face_embedding
 from ..model.imagenet import IMAGENET_MEAN, IMAGENET_STD
+from ..model.kept_weights import kept_weights
 from ..model.resnet_weights import SHA256 as RESNET_SHA256
 from ..model.resnet_weights import open_resnet_weights
 from .frechet import INPUT_SIDE, extract_features, open_extractor
@@ -198,7 +199,7 @@ def _enlarged_features(
 
 
 def _cached_inception() -> Path:
-    path = Path(torch.hub.get_dir()) / "checkpoints" / INCEPTION_FILE
+    path = kept_weights(INCEPTION_FILE)
     if not path.exists():
         raise ConfigError(
             "the canonical Inception weights are not at hand, and nothing is downloaded",

@@ -18,6 +18,7 @@ from torch.nn import functional
 
 from ..data.datasets import HALF_RANGE
 from ..errors import CheckpointError, MissingPackageError
+from .kept_weights import kept_weights
 from .layers import RGB
 
 PACKAGE = "face_recognition_models"
@@ -66,12 +67,15 @@ class FaceEmbedding(nn.Module):
 
 
 def weights_path() -> Path:
-    """Where dlib's file is installed, or `MissingPackageError`."""
+    """Where dlib's file is: in torch's folder, else in a package; `MissingPackageError` if in neither."""
+    kept = kept_weights(Path(FILE).name)
+    if kept.exists():
+        return kept
     found = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools
     if found is None or not found.submodule_search_locations:
         raise MissingPackageError(
             "the face embedding is not installed",
-            expected="the package face-recognition-models",
+            expected=f"{kept}, or the package face-recognition-models",
             hint="pip install 'facechain-node[face]'",
         )
     return Path(found.submodule_search_locations[0]) / FILE

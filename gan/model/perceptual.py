@@ -13,7 +13,7 @@ from torch.nn import functional
 from torch.nn.utils.parametrizations import spectral_norm
 
 from .config import BASE_RESOLUTION, DiscriminatorConfig
-from .imagenet import DEPTHWISE, IMAGENET_MEAN, IMAGENET_STD, PROJECT, fuse_block, fused, open_efficientnet
+from .imagenet import DEPTHWISE, PROJECT, fuse_block, fused, normalized, open_efficientnet
 from .layers import RGB, initialize
 
 ENLARGED = 2
@@ -50,9 +50,6 @@ class FrozenFeatures(nn.Module):
         MissingPackageError: its code or weights are not installed.
     """
 
-    mean: Tensor
-    std: Tensor
-
     def __init__(self, side: int) -> None:
         super().__init__()
         network, _ = open_efficientnet(1, side=side, extra="perceptual")
@@ -70,8 +67,6 @@ class FrozenFeatures(nn.Module):
             stages[-1].append(block)
             self.channels[-1] = convolutions[PROJECT].out_channels
         self.stages = nn.ModuleList(nn.Sequential(*stage) for stage in stages)
-        self.register_buffer("mean", torch.tensor(IMAGENET_MEAN)[:, None, None], persistent=False)
-        self.register_buffer("std", torch.tensor(IMAGENET_STD)[:, None, None], persistent=False)
         self.requires_grad_(requires_grad=False)
 
     def forward(self, images: Tensor) -> list[Tensor]:
@@ -79,7 +74,7 @@ class FrozenFeatures(nn.Module):
         large = functional.interpolate(
             images, size=(self._side, self._side), mode="bilinear", align_corners=False
         )
-        passed = functional.relu6(self.stem((large.add(1).div(2) - self.mean) / self.std))
+        passed = functional.relu6(self.stem(normalized(large.add(1).div(2))))
         found = []
         for stage, deviation in zip(self.stages, DEVIATIONS, strict=True):
             passed = stage(passed)

@@ -6,7 +6,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from .imagenet import IMAGENET_MEAN, IMAGENET_STD, PROJECT, fuse_block, fused, open_efficientnet
+from .imagenet import PROJECT, fuse_block, fused, normalized, open_efficientnet
 
 TAPPED_BLOCKS = (3, 6, 8, 10, 12, 14, 16, 18)
 """Of the network's 21. Each is read where it is widest, before its projection."""
@@ -21,9 +21,6 @@ class PooledFeatures(nn.Module):
         MissingPackageError: its code or weights are not installed.
     """
 
-    mean: Tensor
-    std: Tensor
-
     def __init__(self, side: int) -> None:
         super().__init__()
         network, _ = open_efficientnet(1, side=side, extra="perceptual")
@@ -37,8 +34,6 @@ class PooledFeatures(nn.Module):
                 projection.register_forward_pre_hook(self._tap)
         stem, head = fused(parts["_conv_stem"], parts["_bn0"]), fused(parts["_conv_head"], parts["_bn1"])
         self.body = nn.Sequential(stem, nn.ReLU6(), *blocks, head, nn.ReLU6())
-        self.register_buffer("mean", torch.tensor(IMAGENET_MEAN)[:, None, None], persistent=False)
-        self.register_buffer("std", torch.tensor(IMAGENET_STD)[:, None, None], persistent=False)
         self.requires_grad_(requires_grad=False).to(memory_format=torch.channels_last)
 
     def _tap(self, _: nn.Module, inputs: tuple[Tensor, ...]) -> None:
@@ -47,7 +42,7 @@ class PooledFeatures(nn.Module):
     def forward(self, images: Tensor) -> Tensor:
         """Those of the tapped blocks, then those of the last layer."""
         large = functional.interpolate(images.add(1).div(2), size=self._side, mode="bicubic", antialias=True)
-        shown = (large.clamp(0, 1) - self.mean) / self.std
+        shown = normalized(large.clamp(0, 1))
         self._tapped.clear()
         last = self.body(shown.contiguous(memory_format=torch.channels_last))
         return torch.cat([*self._tapped, last.mean(dim=(2, 3))], dim=1)
