@@ -49,7 +49,7 @@ def _near_pairs(
         [right.T, np.ones_like(others), others]
     )
     limit = rms_levels**2 * pooled.shape[1] + ROUNDING * (squares.max() + others.max())
-    near, other = np.nonzero(distances <= limit)
+    near, other = np.divmod(np.flatnonzero(distances <= limit), len(columns))
     return np.stack([rows[near], columns[other]], axis=1)
 
 
@@ -65,5 +65,6 @@ def _pool(images: Pixels) -> Floats:
     cells = images.reshape(
         count, POOLED_SIDE, height // POOLED_SIDE, POOLED_SIDE, width // POOLED_SIDE, channels
     )
-    pooled: Floats = cells.mean(axis=(2, 4), dtype=np.float32).reshape(count, -1)
+    # whole rows first: numpy is slow where it runs along three channels
+    pooled: Floats = cells.mean(axis=2, dtype=np.float32).mean(axis=3).reshape(count, -1)
     return pooled

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from ....consensus.image import MAX_FILE_BYTES
-from .bounded_files import read_bounded
+from .bounded_files import read_file
 from .source import HEAD_BYTES, BatchRejected
 
 
@@ -31,8 +31,7 @@ class ListedImages:
         image = self.image(name)
         if isinstance(image, Path):
             try:
-                with image.open("rb") as file:
-                    image = read_bounded(file, max_bytes)
+                image = read_file(str(image), max_bytes)
             except OSError as error:
                 raise BatchRejected(
                     str(image), expected="a file that can be read", got=str(error.strerror)
