@@ -58,7 +58,7 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
 def normalized(images: Tensor) -> Tensor:
     """(N, 3, H, W) in [0, 1] as these networks were shown their images."""
     mean, deviation = images.new_tensor((IMAGENET_MEAN, IMAGENET_STD))[:, :, None, None]
-    return (images - mean) / deviation
+    return images.sub(mean).div(deviation)
 
 
 def fuse_block(block: nn.Module) -> dict[str, nn.Conv2d]:
