@@ -25,6 +25,7 @@ from .api.openapi import openapi_document
 from .api.port import NodePort
 from .api.routes import ROUTES
 from .api.snapshot import SnapshotReader
+from .api.stray_uploads import sweep_uploads
 from .explorer.frame import lost_as_page
 from .explorer.pages import add_pages
 from .proofs.absence import AbsenceProver
@@ -101,6 +102,7 @@ class ApiServer:
         self._context: ApiContext | None = None
         self._runner: web.AppRunner | None = None
         self._site: asyncio.Server | None = None
+        self._sweeping: asyncio.Task[None] | None = None
         self._port = 0
 
     @property
@@ -162,6 +164,8 @@ class ApiServer:
             partial(_admit, server, self._context), sock=listening, backlog=BACKLOG
         )
         self._port = int(listening.getsockname()[1])
+        if objects is not None:
+            self._sweeping = asyncio.create_task(sweep_uploads(self._context, objects), name="sweep-uploads")
         return self
 
     async def _listen(self) -> socket.socket:
@@ -179,6 +183,8 @@ class ApiServer:
         if self._runner is None or self._context is None or self._site is None:
             return
         self._site.close()
+        if self._sweeping is not None:
+            self._sweeping.cancel()
         for subscription in list(self._context.streams):
             subscription.end()
         with contextlib.suppress(asyncio.CancelledError):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
 from ...consensus.hashing import sha256
@@ -41,6 +42,8 @@ class ObjectFolder:
         self._lock = threading.Lock()
         self._uploaded_bytes = 0
         self._uploaded = 0
+        self.promises = 0
+        """How often a submitter may have been told that images are here."""
 
     @classmethod
     def open(
@@ -87,7 +90,28 @@ class ObjectFolder:
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
         """Return which of these images were uploaded, so that they stay."""
+        with self._lock:
+            self.promises += 1
         return self._files.among(digests)
+
+    def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the uploads from before a Unix time whose hash begins with a byte."""
+        return self._files.written_before(time_s, first=first)
+
+    def remove(self, digests: Collection[bytes], *, promises: int) -> int:
+        """Delete uploads and return how many; none if there are more `promises` than when they were chosen."""
+        with self._lock:
+            if promises != self.promises:
+                return 0
+            before = self._uploaded
+            for digest in digests:
+                path = Path(self._files.path(digest))
+                with suppress(FileNotFoundError):
+                    size = path.stat().st_size
+                    path.unlink()
+                    self._uploaded_bytes -= size
+                    self._uploaded -= 1
+            return before - self._uploaded
 
     def can_show(self, digest: bytes) -> bool:
         """Tell whether an image is held that is not encrypted."""
@@ -128,6 +152,7 @@ class ObjectFolder:
 
     def _write(self, digest: bytes, data: bytes) -> bool:
         if digest in self._files:
+            self.promises += 1
             return False
         if self._uploaded_bytes + len(data) > self._quota_bytes:
             raise ApiProblem(

@@ -92,6 +92,16 @@ class HashedFiles:
                         elif len(item.name) == NAME_CHARACTERS:
                             yield item.path, item.stat()
 
+    def written_before(self, time_s: float, *, first: int) -> list[bytes]:
+        """Return the files of one sub-folder that came before a Unix time, by a date that no copy takes along."""
+        found = []
+        with suppress(FileNotFoundError), os.scandir(f"{self.root}/{first:02x}") as items:
+            for item in items:
+                with suppress(FileNotFoundError, ValueError):  # removed meanwhile, or a stranger
+                    if len(item.name) == NAME_CHARACTERS and item.stat().st_ctime < time_s:
+                        found.append(bytes.fromhex(item.name))
+        return found
+
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
         """Write a file, dated `time_s` if given (Unix seconds). It is a cache and needs no sync."""
         path = self.path(digest)

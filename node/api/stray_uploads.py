@@ -1,0 +1,57 @@
+"""Uploaded images whose batch never reached the chain, or left it: they would fill the quota for good.
+
+Owns when they go. An upload may be the only copy, so its age is counted by the time of the tip and not by the clock: a
+node that was rolled back, or catches up, deletes nothing that blocks still to come register.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from itertools import count
+from typing import Final
+
+from ...consensus.payloads import ImageBatch
+from .context import ApiContext
+from .objects import ObjectFolder
+from .snapshot import Snapshot
+
+log = logging.getLogger(__name__)
+
+DAY_SECONDS: Final = 86_400
+KEPT_SECONDS: Final = 7 * DAY_SECONDS
+PARTS: Final = 256
+"""Images are looked at by the first byte of their hash, so that no look takes long."""
+PART_SECONDS: Final = DAY_SECONDS / PARTS
+
+
+async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
+    """Look at every upload once a day, until cancelled; a restart goes on with the part whose time it is."""
+    for turn in count(int(time.time() / PART_SECONDS)):
+        await asyncio.sleep(PART_SECONDS)
+        try:
+            if removed := await sweep_part(context, objects, turn % PARTS):
+                log.info("deleted %d uploaded images that no batch registers", removed)
+        except Exception:
+            log.exception("could not look for uploaded images that no batch registers")
+
+
+async def sweep_part(context: ApiContext, objects: ObjectFolder, first: int) -> int:
+    """Delete the stray uploads whose hash begins with a byte; return how many.
+
+    The mempool is read before the snapshot: a statement leaves it only after its block is in the store.
+    """
+    promises = objects.promises
+    waiting = [*context.pooled_batches(public=True), *context.pooled_batches(public=False)]
+
+    def sweep(snapshot: Snapshot) -> int:
+        old = objects.uploaded_before(snapshot.tip.header.time_ms / 1_000 - KEPT_SECONDS, first=first)
+        stray = {digest for digest in old if not snapshot.chain.claims_of_file(digest, limit=1)}
+        if not stray:
+            return 0
+        for payload in waiting:
+            stray.difference_update(ImageBatch.decode(payload).records.file_hashes())
+        return objects.remove(stray, promises=promises)
+
+    return await context.reader.view(sweep)
