@@ -1,6 +1,8 @@
 """Machine code finds what the plain search finds, in every form that this processor can run."""
 
 import hashlib
+import shutil
+import subprocess
 
 import llvmlite.binding as llvm
 import pytest
@@ -8,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from facechain.node.mining.compiled import CompiledSearch, best_form
-from facechain.node.mining.first_word import CodeIsWrong, words_of
+from facechain.node.mining.first_word import CodeIsWrong, FirstWordSearch, words_of
 from facechain.node.mining.search import NONCE_SPACE, PREFIX_BYTES, search
 from facechain.node.mining.sha256_code import Form, arm_form, build_module, vector_form
 from facechain.node.mining.sha256_words import BLOCK_BYTES, state_after
@@ -83,6 +85,53 @@ def test_each_processor_gets_its_form(triple, features, name) -> None:
 def test_forms_for_other_processors_are_sound(form: Form) -> None:
     llvm.initialize_native_target()
     llvm.parse_assembly(str(build_module(form))).verify()
+
+
+def test_eight_lanes_find_what_the_plain_search_finds():
+    asked = bytes(PREFIX_BYTES), 2**244, 2**32 - 100, 50_000
+    assert CompiledSearch(vector_form(8))(*asked) == search(*asked) is not None
+
+
+ARM_MAIN = b"""
+#include <stdio.h>
+#include <stdlib.h>
+long search(unsigned *, unsigned *, unsigned, unsigned, unsigned, unsigned);
+int main(int count, char **words) {
+    unsigned n[18];
+    for (int i = 0; i < 18; i++) n[i] = strtoul(words[i + 1], 0, 10);
+    printf("%ld", search(n, n + 8, n[14], n[15], n[16], n[17]));
+}
+"""
+
+
+@pytest.mark.skipif(
+    not (shutil.which("qemu-aarch64") and shutil.which("aarch64-linux-gnu-gcc")),
+    reason="no emulator or linker for ARM",
+)
+def test_the_form_for_arm_finds_the_same_in_an_emulator(tmp_path):
+    llvm.initialize_all_targets()
+    llvm.initialize_all_asmprinters()
+    module = llvm.parse_assembly(str(build_module(arm_form())))
+    module.triple = "aarch64-unknown-linux-gnu"
+    machine = llvm.Target.from_triple(module.triple).create_target_machine(
+        features="+sha2", codemodel="small"
+    )
+    (tmp_path / "search.o").write_bytes(machine.emit_object(module))
+    subprocess.run(
+        ["aarch64-linux-gnu-gcc", "-static", "search.o", "-xc", "-"], input=ARM_MAIN, cwd=tmp_path, check=True
+    )
+
+    class Emulated(FirstWordSearch):
+        group = arm_form().group
+
+        def first(self, words, *numbers):
+            return int(
+                subprocess.check_output(["qemu-aarch64", tmp_path / "a.out", *map(str, (*words, *numbers))])
+            )
+
+    for number in range(10):
+        asked = bytes(range(number, number + PREFIX_BYTES)), 2**244, 2**32 - 500 * number, 100_000
+        assert Emulated()(*asked) == search(*asked) is not None
 
 
 @given(st.binary(max_size=200))
