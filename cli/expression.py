@@ -67,7 +67,7 @@ def expression() -> None:
     "parent",
     type=click.Path(path_type=Path),
     default=None,
-    help="Begin with the weights of this classifier or run, of the same preset and data.",
+    help="A new run begins with the weights of this classifier or run, of the same preset and data.",
 )
 @click.option(
     "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"

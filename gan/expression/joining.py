@@ -19,11 +19,13 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
 
     Raises:
         CheckpointError: one cannot be read.
-        ConfigError: they are too few or too many, or differ in their data or in the side of their images.
+        ConfigError: they are too few or too many, differ in their data or the side of their images, or one is `out`.
     """
     if len(paths) < 2:
         raise ConfigError("classifiers to join", expected="at least 2", got=str(len(paths)))
     first, *others = parts = [load_classifier(path) for path in paths]
+    if out.exists() and any(out.samefile(part.path) for part in parts):
+        raise ConfigError(f"{out} is one of the classifiers to join", hint="choose another --out")
     for other in others:
         other.require_data(first.training_digest, of=str(first.path))
         first.module.join(other.module)

@@ -36,6 +36,7 @@ from .training import ExpressionTrainer
 
 CONFIG_FILE: Final = "config.json"
 DATASET_FILE: Final = "dataset.json"
+PARENT_FILE: Final = "parent.json"
 STATS_FILE: Final = "stats.jsonl"
 DEFAULT_CHECKPOINT_IMAGES: Final = 50_000
 
@@ -97,6 +98,7 @@ class ExpressionRun:
             earlier = load_classifier(parent)
             earlier.require_data(faces.digest, of="this run")
             self.trainer.start_from(earlier)
+            self._write(PARENT_FILE, canonical_json({"sha256": earlier.digest.hex()}))
         elif newest is None:
             self.trainer.start_trunk(resnet_weights)
         self._since = time.monotonic()

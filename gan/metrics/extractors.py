@@ -43,6 +43,7 @@ DLIB_FILE = face_embedding.FILE
 DLIB_SIDE = face_embedding.SIDE
 DLIB_RESIZER = "pillow-bicubic-150"
 DLIB_BATCH = 8
+"""Of ResNet-18 too. Programs may import these five names."""
 
 Floats = NDArray[np.float64]
 OnImages = Callable[[int], object]

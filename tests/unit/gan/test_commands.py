@@ -198,6 +198,13 @@ def test_paper_preset_prints_its_deviations(tmp_path: Path) -> None:
     assert "28x28" in result.stderr
 
 
+@pytest.mark.parametrize("preset", ["ppsa-perceptual", "ppsa-matching"])
+def test_a_preset_that_improves_a_generator_asks_for_one(preset, tmp_path, capsys):
+    assert run(["train", "--data", "missing", "--out", str(tmp_path / "run"), "--preset", preset]) == 3
+    (line,) = capsys.readouterr().err.splitlines()
+    assert f"{preset} improves a trained generator" in line
+
+
 def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> None:
     out = tmp_path / "run"
     result = invoke("train", "--out", out, "--seed", "9", "--set", "loss.penalty_start=0.25", "--dry-run")
@@ -215,8 +222,6 @@ def test_dry_run_prints_the_configuration_and_writes_nothing(tmp_path: Path) -> 
         ("train", ["--data", "missing", "--out", "run"]),
         ("train", ["--data", "empty", "--out", "run", "--preset", "tiny"]),
         ("train", ["--data", "missing"]),
-        ("train", ["--data", "missing", "--out", "run", "--preset", "ppsa-perceptual"]),
-        ("train", ["--data", "missing", "--out", "run", "--preset", "ppsa-matching"]),
         ("train", ["--dry-run", "--set", "batch=many"]),
         ("generate", ["--count", "1", "--out", "out", "--checkpoint", "empty"]),
         ("cluster", ["--images", "empty", "--out", "out"]),

@@ -16,6 +16,7 @@ def test_a_run_begins_with_the_weights_of_its_parent(classifier, expression_data
     assert run(["expression", "train", *map(str, words), "--images", "64", "--learning-rate", "1e-9"]) == 0
     child = load_classifier(tmp_path)
     assert child.images_seen == classifier.images_seen + 64
+    assert classifier.digest.hex() in (tmp_path / "parent.json").read_text()
     torch.testing.assert_close(list(child.module.parameters()), list(classifier.module.parameters()))
 
 
