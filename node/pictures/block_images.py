@@ -37,6 +37,8 @@ def block_files(body: Body) -> tuple[bytes, ...]:
 
 def private_files(body: Body) -> frozenset[bytes]:
     """Return those that private batches alone have: nodes keep and pass on such a file only if it is encrypted."""
+    if all(item.header.batch is None or item.header.batch.public for item in body.statements):
+        return frozenset()
     found: dict[bool, set[bytes]] = {False: set(), True: set()}
     for statement in body.statements:
         if statement.header.batch is not None:

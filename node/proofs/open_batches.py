@@ -59,13 +59,15 @@ class OpenBatch:
     around: dict[bool, Around] = field(default_factory=dict)
     """Proof files of records that nobody names, by whether there may be links."""
     _tree: Tree | None = None
+    _growing: Lock = field(default_factory=Lock, compare=False)
 
     @property
     def tree(self) -> Tree:
-        """The tree over the records, computed when it is first asked for."""
-        if self._tree is None:
-            self._tree = self.records.tree()
-        return self._tree
+        """The tree over the records, computed when it is first asked for; threads that ask meanwhile wait for it."""
+        with self._growing:
+            if self._tree is None:
+                self._tree = self.records.tree()
+            return self._tree
 
     @property
     def byte_count(self) -> int:
