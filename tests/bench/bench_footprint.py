@@ -1,6 +1,7 @@
 """What a validator needs while nothing happens: processor time and memory of its own; prints a JSON line.
 
-Two nodes on an empty chain are connected for SECONDS (default 60), after a while to settle.
+Two nodes on an empty chain are connected for SECONDS (default 60), after a while to settle. The processor time is
+the median of five parts of them.
 
 Run: PYTHONPATH=tests python tests/bench/bench_footprint.py [SECONDS]
 """
@@ -13,6 +14,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 from facechain.node.service import clock_ms
@@ -22,12 +24,20 @@ from support.memory import resident_kib
 from support.node_processes import NodeProcess
 
 SETTLE_SECONDS: Final = 10.0
+ROUNDS: Final = 5
 
 
 def used_seconds(process: int) -> float:
     """Return the processor time of a process."""
     fields = Path(f"/proc/{process}/stat").read_text("ascii").rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def busy_share(process: int, seconds: float) -> float:
+    """Return the share of one core that a process takes in the next seconds."""
+    before, started = used_seconds(process), time.monotonic()
+    time.sleep(seconds)
+    return (used_seconds(process) - before) / (time.monotonic() - started)
 
 
 def main(words: list[str]) -> None:
@@ -40,9 +50,7 @@ def main(words: list[str]) -> None:
             NodeProcess(Path(name, "second"), genesis, "--peers", first.peer) as node,
         ):
             time.sleep(SETTLE_SECONDS)
-            before, started = used_seconds(node.pid), time.monotonic()
-            time.sleep(seconds)
-            share = (used_seconds(node.pid) - before) / (time.monotonic() - started)
+            share = median(busy_share(node.pid, seconds / ROUNDS) for _ in range(ROUNDS))
             memory = resident_kib(node.pid)["RssAnon"]
     result = {
         "bench": "footprint",

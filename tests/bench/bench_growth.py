@@ -9,7 +9,7 @@ the machine's other work falls on both alike, small stores are filled from 0 to 
 of the thread alone, without waiting; `parts` tells where the time goes (the rest is the commit, and the
 body; `add_block` are the sorted runs, a part of `write_index`). `connect_ratio` is the cost of a record in the large
 store against the small ones, `audit_ratio` that of a look-up against a store of 100,000, `rss_anon_mb` the most memory
-of its own that the process had.
+of its own that the process had. These three are medians of five rounds.
 """
 
 from __future__ import annotations
@@ -21,9 +21,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 import numpy as np
@@ -40,7 +42,9 @@ from facechain.node.store.lmdb_store import LmdbStore
 from facechain.node.store.record_runs.directory import live_runs
 from support.chain import PRODUCER, ChainBuilder, make_genesis, pack_batch, seed, solve
 from support.memory import resident_kib, sampled
+from support.trial import synced_write_ms
 
+ROUNDS = 5
 SMALL_RECORDS = 200_000
 """Size at which a small store ends: on average it has half of that."""
 LOOKUPS = 2_000
@@ -215,6 +219,7 @@ def measure(place: Path, records: int, per_block: int) -> dict[str, Any]:
         "rss_anon_mb": round(memory.anon * 1_024 / 1e6, 1),
         "index_ratio": round(end["parts"]["write_index"] / start["parts"]["write_index"], 2),
         "runs": runs,
+        "synced_write_ms": synced_write_ms(place),
         "lookup": found,
         "rss_file_max_mib": memory.file // 1024,
         "file_mib": (place / "large" / DATA_NAME).stat().st_size // MIB,
@@ -223,8 +228,17 @@ def measure(place: Path, records: int, per_block: int) -> dict[str, Any]:
 
 
 def main(records: int, per_block: int, place: str | None) -> None:
-    with tempfile.TemporaryDirectory(prefix="facechain-scale-", dir=place) as folder:
-        print(json.dumps(measure(Path(folder), records, per_block)))
+    turns = []
+    for _ in range(ROUNDS):
+        # A process for each, so that none counts the memory of the one before.
+        with (
+            tempfile.TemporaryDirectory(prefix="facechain-scale-", dir=place) as folder,
+            ProcessPoolExecutor(1) as pool,
+        ):
+            turns.append(pool.submit(measure, Path(folder), records, per_block).result())
+    turns.sort(key=lambda turn: turn["connect_ratio"])
+    medians = {name: median(turn[name] for turn in turns) for name in ("audit_ratio", "rss_anon_mb")}
+    print(json.dumps({**turns[ROUNDS // 2], **medians, "rounds": ROUNDS}))
 
 
 if __name__ == "__main__":

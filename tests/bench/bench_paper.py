@@ -2,8 +2,9 @@
 
 A real node mines BLOCKS (default 20,000) blocks, each with one statement of one image. `minutes_for_celeba` is what the
 paper's 202,599 images take at that rate, `cpu_ms` the node's processor time a block, without the search.
+Both are medians of ROUNDS (default 5).
 
-Run: PYTHONPATH=tests python tests/bench/bench_paper.py [BLOCKS]
+Run: PYTHONPATH=tests python tests/bench/bench_paper.py [BLOCKS] [ROUNDS]
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from statistics import median
 from typing import Final
 
 from facechain.consensus.params import Retarget
@@ -61,9 +63,10 @@ async def mined(folder: Path, blocks: int) -> tuple[float, float]:
 
 
 def main(words: list[str]) -> None:
-    blocks = int(words[0]) if words else 20_000
+    blocks, rounds = [*map(int, words), *(20_000, 5)[len(words) :]]
     with tempfile.TemporaryDirectory(prefix="facechain-paper-") as name:
-        seconds, cpu = asyncio.run(mined(Path(name) / "node", blocks))
+        turns = [asyncio.run(mined(Path(name, str(number)), blocks)) for number in range(rounds)]
+        seconds, cpu = map(median, zip(*turns, strict=True))
         synced = synced_write_ms(Path(name))
     result = {
         "bench": "paper",
@@ -71,6 +74,7 @@ def main(words: list[str]) -> None:
         "blocks_per_second": round(blocks / seconds, 1),
         "cpu_ms": round(1_000 * cpu / blocks, 2),
         "minutes_for_celeba": round(CELEBA_IMAGES * seconds / blocks / 60, 1),
+        "rounds": rounds,
         "synced_write_ms": synced,
     }
     print(json.dumps(result))

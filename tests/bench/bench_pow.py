@@ -58,6 +58,19 @@ async def workers_hashes_per_second(count: int) -> float:
         return workers.hashes_per_second
 
 
+async def interruptions_ms() -> list[float]:
+    """Return the times from giving up a search until a worker has answered the next one, which any nonce meets."""
+    spent = []
+    async with HashlibWorkers(1, Backend.AUTO) as workers:
+        for seconds in (WARM_SECONDS, *(0.1 + number / 1_000 for number in range(30))):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(workers.mine(PREFIX, NEVER), seconds)
+            begun = time.perf_counter()
+            await workers.mine(PREFIX, 2**256 - 1)
+            spent.append(round(1_000 * (time.perf_counter() - begun), 1))
+    return spent
+
+
 def main(words: list[str]) -> None:
     numbers = [int(word) for word in words]
     rounds, workers = [*numbers, *(5, os.cpu_count() or 1)[len(numbers) :]]
@@ -67,6 +80,7 @@ def main(words: list[str]) -> None:
         for _ in range(rounds)
     ]
     best = max(searches, key=lambda item: median(turn[item] for turn in turns))
+    interruptions = asyncio.run(interruptions_ms())
     result = {
         "bench": "pow",
         "backend": best.value,
@@ -74,6 +88,7 @@ def main(words: list[str]) -> None:
         "hashes_per_second": {item.value: round(median(turn[item] for turn in turns)) for item in searches},
         "workers": workers,
         "workers_hashes_per_second": round(asyncio.run(workers_hashes_per_second(workers))),
+        "interrupt_ms": {"median": median(interruptions), "most": max(interruptions)},
         "cores": os.cpu_count(),
     }
     if has_graphics_card():

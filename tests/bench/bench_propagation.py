@@ -35,6 +35,7 @@ from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, solve
 from support.deadline import wait_until
 from support.litecoin import INSTALLED, STEP_SECONDS_MAX, TRUSTING, Rpc, daemon
 from support.live import LiveNode, live_node
+from support.trial import synced_write_ms
 
 PAST_MS: Final = 100 * 86_400_000
 """How long ago the network began: room for blocks whose times are a spacing apart."""
@@ -286,6 +287,7 @@ def main() -> None:
     report: dict[str, Any] = {"rounds": rounds}
     with tempfile.TemporaryDirectory() as name, ExitStack() as stack:
         folder = Path(name)
+        report["synced_write_ms"] = synced_write_ms(folder)
         networks: list[Facechain | Litecoin] = [stack.enter_context(Facechain.running(folder))]
         if not INSTALLED:
             print("litecoind: expected it on the PATH; only facechain is measured", file=sys.stderr)

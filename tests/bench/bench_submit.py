@@ -1,16 +1,20 @@
 """A folder of images from `facechain submit` until the first node has them and three nodes their blocks.
 
 Prints a JSON line: `seconds` is the median of ROUNDS (default 5), each with IMAGES (default 20,000) images of 32x32
-that are new. `read_cpu_ms` is the processor time that `submit --dry-run` takes for one of them.
+that are new. `read_cpu_ms` is the processor time that `submit --dry-run` takes for one of them. The floor is a plain
+loop on one core that reads, decodes, hashes and copies the same files.
 
 Run: PYTHONPATH=tests python tests/bench/bench_submit.py [IMAGES] [ROUNDS]
 """
 
 from __future__ import annotations
 
+import hashlib
+import io
 import json
 import sys
 import tempfile
+import time
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -44,10 +48,22 @@ def read_ms(trial: Trial, folder: Path, count: int) -> float:
     return 1_000 * (children_seconds() - before) / count
 
 
+def floor_seconds(folder: Path, out: Path) -> float:
+    """Return the time of the plain loop."""
+    out.mkdir()
+    begun = time.perf_counter()
+    for path in folder.iterdir():
+        data = path.read_bytes()
+        with Image.open(io.BytesIO(data)) as image:
+            hashlib.sha256(image.tobytes())
+        (out / hashlib.sha256(data).hexdigest()).write_bytes(data)
+    return time.perf_counter() - begun
+
+
 def main(words: list[str]) -> None:
     numbers = [int(word) for word in words]
     images, rounds = [*numbers, *(20_000, 5)[len(numbers) :]]
-    reading, seconds = [], []
+    reading, seconds, floors = [], [], []
     with tempfile.TemporaryDirectory(prefix="facechain-submit-") as name:
         place = Path(name)
         with trial_network(place / "network", NODES) as trial:
@@ -55,6 +71,7 @@ def main(words: list[str]) -> None:
                 folder = place / f"images-{number}"
                 write_images(folder, images, number)
                 trial.wait_for_images(images * number)  # so that fetching them slows nothing
+                floors.append(floor_seconds(folder, place / f"copies-{number}"))
                 reading.append(read_ms(trial, folder, images))
                 seconds.append(trial.seconds_to_seal("submit", "--batch", str(folder), "--key", "submitter"))
         synced = synced_write_ms(place)
@@ -63,6 +80,7 @@ def main(words: list[str]) -> None:
         "images": images,
         "seconds": round(median(seconds), 2),
         "read_cpu_ms": round(median(reading), 3),
+        "floor_seconds": round(median(floors), 2),
         "rounds": rounds,
         "synced_write_ms": synced,
     }

@@ -1,4 +1,4 @@
-"""Catch-up of a new node from one peer over TLS; prints a JSON line.
+"""Catch-up of a new node from one peer over TLS; prints a JSON line, with medians of five rounds.
 
 The floor is plain `ChainState.accept_block` for the same blocks; `ratio_to_floor` is the lower one of empty blocks and
 of blocks with statements. `ratio_to_peer` compares the empty blocks a second with those of a `litecoind` on regtest
@@ -16,6 +16,7 @@ import tempfile
 import time
 from contextlib import ExitStack
 from pathlib import Path
+from statistics import median
 
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.params import Genesis
@@ -28,7 +29,9 @@ from facechain.node.store.memory import MemoryStore
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, make_genesis, solve
 from support.litecoin import INSTALLED, STEP_SECONDS_MAX, TRUSTING, daemon
 from support.live import live_node
+from support.trial import synced_write_ms
 
+ROUNDS = 5
 SECONDS_MAX = 300.0
 PEER_BLOCKS = 400
 """A regtest network without payments makes no more than 431: the next one would need one."""
@@ -133,10 +136,13 @@ def main() -> None:
     empty, busy, statements = [*numbers, *(2_000, 200, 50)[len(numbers) :]]
     genesis = make_genesis(time_ms=clock_ms() - (empty + busy + 100) * 10_000)
     idle, full = build(genesis, empty, 0, statements)[0], build(genesis, 0, busy, statements)[1]
-    report: dict[str, float] = {"statements_per_block": statements}
-    report |= measure(genesis, "empty", [], idle)
-    report |= measure(genesis, "busy", [], full)
-    peer = peer_blocks_per_second()
+    turns = [measure(genesis, "empty", [], idle) | measure(genesis, "busy", [], full) for _ in range(ROUNDS)]
+    report = {name: median(turn[name] for turn in turns) for name in turns[0]}
+    report |= {"statements_per_block": statements, "rounds": ROUNDS}
+    with tempfile.TemporaryDirectory() as folder:
+        report["synced_write_ms"] = synced_write_ms(Path(folder))
+    peers = [rate for _ in range(ROUNDS) if (rate := peer_blocks_per_second()) is not None]
+    peer = median(peers) if peers else None
     ratios = {
         "ratio_to_floor": min(report["empty_ratio"], report["busy_ratio"]),
         "ratio_to_peer": None if peer is None else round(report["empty_sync_blocks_per_second"] / peer, 3),
