@@ -16,7 +16,7 @@ from facechain.gan.expression.config import FER_RESNET, FER_WIDE
 from facechain.gan.expression.inference import predict
 from support.expressions import made_expression
 
-MAX_SHIPPED_BYTES = 10_000_000
+MAX_SHIPPED_BYTES = 8_000_000
 CARD = EMBEDDED.with_name("EXPRESSION_CARD.md")
 
 
