@@ -1,7 +1,8 @@
 """Uploaded images whose batch never reached the chain, or left it: they would fill the quota for good.
 
-Owns when they go. An upload may be the only copy, so its age is counted by the time of the tip and not by the clock: a
-node that was rolled back, or catches up, deletes nothing that blocks still to come register.
+Owns when they go. An upload may be the only copy, so its age is counted by the time of the tip and not by the clock, and a
+node that catches up deletes nothing. It has to be stray at two looks in a row: during a reorganisation a batch may be
+neither on the chain nor in the mempool.
 """
 
 from __future__ import annotations
@@ -28,20 +29,27 @@ PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
     """Look at every upload once a day, until cancelled; a restart goes on with the part whose time it is."""
+    suspects: dict[int, set[bytes]] = {}
     for turn in count(int(time.time() / PART_SECONDS)):
         await asyncio.sleep(PART_SECONDS)
         try:
-            if removed := await sweep_part(context, objects, turn % PARTS):
+            if removed := await sweep_part(context, objects, turn % PARTS, suspects):
                 log.info("deleted %d uploaded images that no batch registers", removed)
         except Exception:
             log.exception("could not look for uploaded images that no batch registers")
 
 
-async def sweep_part(context: ApiContext, objects: ObjectFolder, first: int) -> int:
+async def sweep_part(
+    context: ApiContext, objects: ObjectFolder, first: int, suspects: dict[int, set[bytes]]
+) -> int:
     """Delete the stray uploads whose hash begins with a byte; return how many.
 
+    `suspects` holds, by that byte, what was stray at the look before, and is brought up to date.
     The mempool is read before the snapshot: a statement leaves it only after its block is in the store.
     """
+    before = suspects.pop(first, set())
+    if context.node.status().syncing:
+        return 0
     promises = objects.promises
     waiting = [*context.pooled_batches(public=True), *context.pooled_batches(public=False)]
 
@@ -52,6 +60,7 @@ async def sweep_part(context: ApiContext, objects: ObjectFolder, first: int) -> 
             return 0
         for payload in waiting:
             stray.difference_update(ImageBatch.decode(payload).records.file_hashes())
-        return objects.remove(stray, promises=promises)
+        suspects[first] = stray - before
+        return objects.remove(stray & before, promises=promises)
 
     return await context.reader.view(sweep)

@@ -116,6 +116,7 @@ class Delivery:
             for part in self.parts
         )
         self._objects: dict[str, Any] = dict(before["objects"]) if before else {"sent": 0}
+        self._has_offered = False
         self._note()
 
     def _join(self, genesis: Genesis) -> Draft:
@@ -266,6 +267,7 @@ class Delivery:
 
     async def _offer(self, statement: Statement) -> StatementStatus:
         """Hand a statement in; wait as long as the node asks for when it is busy."""
+        self._has_offered = True
         while True:
             try:
                 return await self._client.submit(statement)
@@ -300,7 +302,9 @@ class Delivery:
             self._objects = {"sent": 0, "skipped": "not asked for" if leaves else "a private batch"}
             return
         # Viewers need the files: each submission sees to it that the node has them.
-        if self._objects.get("sent") and not self._objects.get("skipped") and not draft.sealed:
+        # A node that lacked a statement may lack the images too: it is another one, or has deleted them as stray.
+        is_done = self._objects.get("sent") and not self._objects.get("skipped")
+        if is_done and not draft.sealed and not self._has_offered:
             return
         self._objects = await send_objects(
             self._client,

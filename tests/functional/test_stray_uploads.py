@@ -3,6 +3,7 @@
 import asyncio
 import os
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -21,9 +22,11 @@ def let_the_week_end(served, monkeypatch, *, seconds_from_now):
     monkeypatch.setattr(stray_uploads, "KEPT_SECONDS", tip_s - time.time() + seconds_from_now)
 
 
-async def sweep(served):
+async def sweep(served, suspects):
     context = served.server._context
-    return sum([await stray_uploads.sweep_part(context, context.objects, first) for first in range(256)])
+    return sum(
+        [await stray_uploads.sweep_part(context, context.objects, first, suspects) for first in range(256)]
+    )
 
 
 async def test_only_old_uploads_without_a_batch_make_room(tmp_path, monkeypatch):
@@ -41,9 +44,14 @@ async def test_only_old_uploads_without_a_batch_make_room(tmp_path, monkeypatch)
         assert len(served.server._context.pooled_batches()) == 1
         assert (await served.put_object(NEXT.file_hash, NEXT.data))[0] == 507
         let_the_week_end(served, monkeypatch, seconds_from_now=3_600)
-        assert await sweep(served) == 0
+        suspects = {}
+        assert [await sweep(served, suspects) for _ in range(2)] == [0, 0]
         let_the_week_end(served, monkeypatch, seconds_from_now=-3_600)
-        assert await sweep(served) == 1
+        with monkeypatch.context() as patch:
+            behind = replace(served.node.status(), syncing=True)
+            patch.setattr(served.node, "status", lambda: behind)
+            assert [await sweep(served, suspects) for _ in range(2)] == [0, 0]
+        assert [await sweep(served, suspects) for _ in range(2)] == [0, 1]
         assert (await served.put_object(NEXT.file_hash, NEXT.data))[0] == 201
     left = {path.name for path in set(tmp_path.glob("??/*")) ^ others}
     assert left == {item.file_hash.hex() for item in (SEALED, WAITING, NEXT)}

@@ -35,3 +35,14 @@ def test_images_go_up_and_an_upload_goes_on(
         assert files[0].exists()
     finally:
         node.__exit__(None, None, None)
+
+
+def test_a_node_that_has_lost_a_batch_gets_its_images_again(data_dir, tmp_path, capsys, monkeypatch):
+    path = images(tmp_path / "images", 3)
+    for held in (tmp_path / "before", tmp_path / "after"):
+        node = serve(monkeypatch, held)
+        try:
+            assert output(capsys, *submit(path))["objects"] == {"sent": 3}
+        finally:
+            node.__exit__(None, None, None)
+        assert len(list(held.glob("??/*"))) == 3
