@@ -1,7 +1,7 @@
 """What a validator needs while nothing happens: processor time and memory of its own; prints a JSON line.
 
 Two nodes on an empty chain are connected for SECONDS (default 60), after a while to settle. The processor time is
-the median of five parts of them.
+the median of five such times.
 
 Run: PYTHONPATH=tests python tests/bench/bench_footprint.py [SECONDS]
 """
@@ -50,7 +50,7 @@ def main(words: list[str]) -> None:
             NodeProcess(Path(name, "second"), genesis, "--peers", first.peer) as node,
         ):
             time.sleep(SETTLE_SECONDS)
-            share = median(busy_share(node.pid, seconds / ROUNDS) for _ in range(ROUNDS))
+            share = median(busy_share(node.pid, seconds) for _ in range(ROUNDS))
             memory = resident_kib(node.pid)["RssAnon"]
     result = {
         "bench": "footprint",
