@@ -65,7 +65,7 @@ def expression() -> None:
 @click.option(
     "--from",
     "parent",
-    envvar="FACECHAIN_EXPRESSION_TRAIN_FROM",
+    cls=LongNameOption,
     type=click.Path(path_type=Path),
     default=None,
     help="A new run begins with the weights of this classifier or run, of the same preset and data.",
