@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
-from itertools import count
+from itertools import cycle
 from typing import Final
 
 from ...consensus.payloads import ImageBatch
@@ -28,12 +27,12 @@ PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 
 async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
-    """Look at every upload once a day, until cancelled; a restart goes on with the part whose time it is."""
+    """Look at every upload once a day, until cancelled."""
     suspects: dict[int, set[bytes]] = {}
-    for turn in count(int(time.time() / PART_SECONDS)):
+    for first in cycle(range(PARTS)):
         await asyncio.sleep(PART_SECONDS)
         try:
-            if removed := await sweep_part(context, objects, turn % PARTS, suspects):
+            if removed := await sweep_part(context, objects, first, suspects):
                 log.info("deleted %d uploaded images that no batch registers", removed)
         except Exception:
             log.exception("could not look for uploaded images that no batch registers")

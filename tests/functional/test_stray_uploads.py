@@ -57,6 +57,18 @@ async def test_only_old_uploads_without_a_batch_make_room(tmp_path, monkeypatch)
     assert left == {item.file_hash.hex() for item in (SEALED, WAITING, NEXT)}
 
 
+async def test_files_of_a_private_batch_stay_before_and_after_its_block(tmp_path, monkeypatch):
+    write_objects(tmp_path, (WAITING,))
+    async with serve(objects=tmp_path) as served:
+        await served.node.put(SUBMITTER, *picture_batch([WAITING], public=False))
+        for waiting in (1, 0):
+            assert len(served.server._context.pooled_batches(public=False)) == waiting
+            let_the_week_end(served, monkeypatch, seconds_from_now=-3_600)
+            suspects = {}
+            assert [await sweep(served, suspects) for _ in range(2)] == [0, 0]
+            await served.node.seal(1)
+
+
 async def test_a_node_sweeps_by_itself(tmp_path, monkeypatch):
     write_objects(tmp_path, (STRAY,))
     monkeypatch.setattr(stray_uploads, "PART_SECONDS", 0.001)
