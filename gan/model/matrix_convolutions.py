@@ -15,6 +15,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
+from . import winograd
 from .config import BASE_RESOLUTION
 from .layers import RGB
 
@@ -144,15 +145,40 @@ class DoublingConvolution(nn.ConvTranspose2d):
         return cast("Tensor", _Double.apply(images, self.weight)) + self.bias[:, None, None]
 
 
+class TiledHalving(HalvingConvolution):
+    """The same layer; by `winograd` where that pays."""
+
+    def forward(self, images: Tensor) -> Tensor:
+        """(N, C, H, W) to half the side."""
+        if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1] // STRIDE):
+            return super().forward(images)
+        return winograd.halve(images, self.weight) + self.bias[:, None, None]
+
+
+class TiledDoubling(DoublingConvolution):
+    """The same layer; by `winograd` where that pays."""
+
+    def forward(self, images: Tensor, output_size: list[int] | None = None) -> Tensor:
+        """(N, C, H, W) to twice the side."""
+        if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1]):
+            return super().forward(images, output_size)
+        return winograd.double(images, self.weight) + self.bias[:, None, None]
+
+
+TILED: dict[type[nn.Module], type[nn.Module]] = {nn.Conv2d: TiledHalving, nn.ConvTranspose2d: TiledDoubling}
 FASTER: dict[type[nn.Module], type[nn.Module]] = {
     nn.Conv2d: HalvingConvolution,
     nn.ConvTranspose2d: DoublingConvolution,
 }
 
 
-def quicken(network: nn.Module) -> None:
-    """Replace the layers of `network` that have a faster form; weights and their names stay."""
+def quicken(network: nn.Module, *, tiled: bool = False) -> None:
+    """Replace the layers of `network` that have a faster form; weights and their names stay.
+
+    `tiled` is for training. Rendering keeps its rounding, because the hashes of registered faces depend on it.
+    """
+    forms = TILED if tiled else FASTER
     for layer in network.modules():
         shape = tuple(getattr(layer, name, None) for name in ("kernel_size", "stride", "padding"))
-        if type(layer) in FASTER and shape == ((KERNEL,) * 2, (STRIDE,) * 2, (PADDING,) * 2):
-            layer.__class__ = FASTER[type(layer)]
+        if type(layer) in forms and shape == ((KERNEL,) * 2, (STRIDE,) * 2, (PADDING,) * 2):
+            layer.__class__ = forms[type(layer)]

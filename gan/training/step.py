@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 from torch.nn import functional
 
+from ..allocator import keep_large_blocks
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
 from ..errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
@@ -74,8 +75,9 @@ class Trainer:
             self.generator, half_life_images=config.ema_half_life_images, ramp=config.ema_ramp
         )
         if where.type == "cpu" and not (device.bf16 or compiled or config.privacy.active):
-            quicken(self.generator)
-            quicken(self.discriminator)
+            keep_large_blocks()
+            quicken(self.generator, tiled=True)
+            quicken(self.discriminator, tiled=True)
         self._generate, self._score = self._runners(compiled=compiled)
         self._settings = settings_at(config, 0)
         self._g_adam = self._make_adam(self.generator)

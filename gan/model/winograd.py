@@ -1,0 +1,117 @@
+"""Convolutions of kernel 4, stride 2 and padding 1 with 25 multiplications in the place of 64 (Lavin and Gray 2016).
+
+Take each 2x2 cell of the padded fine image as one position with four times the channels, and the convolution has kernel 2
+and stride 1: a tile of 4x4 coarse positions depends on 5x5 cells. Along each axis that is a product of polynomials with 4
+and 2 coefficients, which its values at 5 points decide. So both factors are evaluated there, multiplied point by point, and
+interpolated. Halving is the transpose of that. Results differ from the plain layers' by rounding only.
+"""
+
+from __future__ import annotations
+
+from typing import Any, cast
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+TILE = 4
+"""The side of the coarse images must be a multiple of it."""
+CELLS = TILE + 1
+POINTS = ((0.0, 1.0), (1.0, 1.0), (-1.0, 1.0), (0.5, 1.0), (1.0, 0.0))
+"""As (numerator, denominator); the last is infinity. Small ones keep the rounding small."""
+TILES_MIN = 64
+"""In a batch. Fewer do not earn what evaluating the weight costs."""
+CHANNELS_MIN = 64
+"""Fewer do not earn what moving the tiles costs."""
+
+
+def _evaluation(terms: int) -> Tensor:
+    """(25, terms²): from the coefficients of a polynomial in two variables to its values."""
+    powers = [[above**n * below ** (terms - 1 - n) for n in range(terms)] for above, below in POINTS]
+    axis = torch.tensor(powers, dtype=torch.float64)
+    return torch.kron(axis, axis)
+
+
+_OF_KERNEL = _evaluation(2)
+_OF_TILE = _evaluation(TILE)
+_INTERPOLATION = _evaluation(CELLS).inverse()
+
+
+def pays(weight: Tensor, count: int, side: int) -> bool:
+    """Whether this is the faster way for `count` coarse images of that side."""
+    across, rest = divmod(side, TILE)
+    return rest == 0 and count * across**2 >= TILES_MIN and min(weight.shape[:2]) >= CHANNELS_MIN
+
+
+def halve(fine: Tensor, weight: Tensor) -> Tensor:
+    """Fine (N, F, 2S, 2S) and weight (C, F, 4, 4) to coarse (N, C, S, S), as `conv2d`."""
+    count, channels, side, _ = fine.shape
+    across = side // (2 * TILE)
+    values = _mapped(_INTERPOLATION.t(), _Cut.apply(fine)).view(CELLS**2, -1, 4 * channels)
+    tiles = _mapped(_OF_TILE.t(), values @ _kernel_values(_kernel_cells(weight).mT))
+    coarse = tiles.view(TILE, TILE, count, across, across, -1).permute(2, 3, 0, 4, 1, 5)
+    return coarse.contiguous().view(count, side // 2, side // 2, -1).permute(0, 3, 1, 2)
+
+
+def double(coarse: Tensor, weight: Tensor) -> Tensor:
+    """Coarse (N, C, S, S) and weight (C, F, 4, 4) to fine (N, F, 2S, 2S), as `conv_transpose2d`."""
+    count, channels, side, _ = coarse.shape
+    across = side // TILE
+    tiles = coarse.permute(0, 2, 3, 1).view(count, across, TILE, across, TILE, -1).permute(2, 4, 0, 1, 3, 5)
+    values = _mapped(_OF_TILE, tiles).view(CELLS**2, -1, channels)
+    cells = _mapped(_INTERPOLATION, values @ _kernel_values(_kernel_cells(weight)))
+    return cast("Tensor", _Overlay.apply(cells.view(CELLS, CELLS, count, across, across, 2, 2, -1)))
+
+
+def _kernel_cells(weight: Tensor) -> Tensor:
+    """(C, F, 4, 4) to (2·2, C, 2·2·F)."""
+    cells = weight.permute(0, 2, 3, 1).view(len(weight), 2, 2, 2, 2, -1).permute(1, 3, 0, 2, 4, 5)
+    return cells.reshape(4, len(weight), -1)
+
+
+def _kernel_values(cells: Tensor) -> Tensor:
+    """(2·2, A, B) to (25, A, B)."""
+    return _mapped(_OF_KERNEL, cells).view(-1, *cells.shape[1:])
+
+
+def _mapped(matrix: Tensor, stack: Tensor) -> Tensor:
+    """`matrix` applied along the leading axes of `stack`; the others become one."""
+    return matrix.to(stack) @ stack.reshape(matrix.shape[1], -1)
+
+
+class _Cut(torch.autograd.Function):
+    """Fine (N, F, 8T, 8T) to the overlapping cells (5, 5, N, T, T, 2, 2, F) of its tiles."""
+
+    @staticmethod
+    def forward(_ctx: Any, fine: Tensor) -> Tensor:
+        padded = functional.pad(fine.permute(0, 2, 3, 1), (0, 0, 1, 1, 1, 1))
+        return _cells(padded).contiguous()
+
+    @staticmethod
+    def backward(_ctx: Any, *slopes: Tensor) -> Tensor:
+        return cast("Tensor", _Overlay.apply(*slopes))
+
+
+class _Overlay(torch.autograd.Function):
+    """The transpose of `_Cut`: the sum of the cells where they lie."""
+
+    @staticmethod
+    def forward(_ctx: Any, cells: Tensor) -> Tensor:
+        _, _, count, across, *_, channels = cells.shape
+        side = 2 * TILE * across + 2
+        padded = cells.new_zeros(count, side, side, channels)
+        places = _cells(padded)
+        for down in range(across):
+            for right in range(across):
+                places[:, :, :, down, right].add_(cells[:, :, :, down, right])
+        return padded[:, 1:-1, 1:-1].contiguous().permute(0, 3, 1, 2)
+
+    @staticmethod
+    def backward(_ctx: Any, *slopes: Tensor) -> Tensor:
+        return cast("Tensor", _Cut.apply(*slopes))
+
+
+def _cells(padded: Tensor) -> Tensor:
+    """(N, 8T + 2, 8T + 2, F) seen as (5, 5, N, T, T, 2, 2, F)."""
+    cells = padded.unflatten(2, (-1, 2)).unflatten(1, (-1, 2))
+    return cells.unfold(1, CELLS, TILE).unfold(3, CELLS, TILE).permute(6, 7, 0, 1, 3, 2, 4, 5)
