@@ -98,7 +98,7 @@ def open_group(*, cuda: bool) -> Iterator[Group]:
     if size == 1:
         yield ALONE
         return
-    dist.init_process_group("nccl" if cuda else "gloo")
+    dist.init_process_group("nccl" if cuda and torch.cuda.is_available() else "gloo")
     try:
         yield Group(rank=rank, size=size, local_rank=local)
     finally:

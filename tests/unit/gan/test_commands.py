@@ -91,11 +91,12 @@ def test_a_killed_training_resumes_to_the_same_generator(tmp_path: Path) -> None
     ).read_bytes()
 
 
-def test_sigterm_ends_training_with_a_checkpoint(tmp_path: Path) -> None:
+@pytest.mark.parametrize("sent", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_training_with_a_checkpoint(sent: int, tmp_path: Path) -> None:
     data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
     process = start_training(data, tmp_path / "run", "--images", "400000", "--checkpoint-images", "800")
     wait_for_state(tmp_path / "run", process)
-    process.send_signal(signal.SIGTERM)
+    process.send_signal(sent)
     output, _ = process.communicate(timeout=DEADLINE_SECONDS)
     assert process.returncode == 130, "train && produce must stop here"
     told = json.loads(output)
@@ -270,3 +271,14 @@ def test_importing_the_commands_loads_nothing_heavy() -> None:
         timeout=280,
     )
     assert done_process.stdout.strip() == "[]"
+
+
+def test_screen_and_run_folder_count_the_files(tmp_path):
+    faces = made_faces(people=8, per_person=4)
+    data = write_folder(faces, tmp_path / "faces")
+    write_zip(faces, data / "again.zip")
+    told = invoke("train", *options(data, tmp_path / "run"), "--images", 8).stderr
+    assert "32 pictures taken" in told
+    assert "copies of other pictures (32)" in told
+    files = json.loads((tmp_path / "run/dataset.json").read_text())["files"]
+    assert (files["pictures"], files["left_out"]) == (32, {"copies of other pictures": 32})

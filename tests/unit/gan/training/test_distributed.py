@@ -27,7 +27,7 @@ LAUNCHER = ("torch.distributed.run", "--standalone", "--nproc-per-node", "2", "-
 def launch(*words: str) -> subprocess.CompletedProcess[bytes]:
     finished = subprocess.run(
         [sys.executable, "-m", *LAUNCHER, *words],
-        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1"},
+        env=os.environ | {"PYTHONPATH": str(LAYOUT), "OMP_NUM_THREADS": "1", "CUDA_VISIBLE_DEVICES": ""},
         capture_output=True,
         timeout=DEADLINE_SECONDS,
         check=False,
@@ -51,7 +51,7 @@ def test_two_processes_train_what_one_trains_and_one_resumes_it(tmp_path: Path) 
     data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
     options = ["train", "--data", str(data), "--device", "cpu", "--json", "--out"]
     length = ["--preset", "tiny", "--images", "96", "--checkpoint-images", "48"]
-    finished = launch(*options, str(tmp_path / "two"), *length)
+    finished = launch(*options, str(tmp_path / "two"), *length, "--device", "auto")
     told = json.loads(finished.stdout[finished.stdout.index(b"{") :])  # gloo greets before it
     assert (told["processes"], told["images_seen"]) == (2, 96)
     two = weights(tmp_path / "two")

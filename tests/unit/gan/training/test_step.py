@@ -1,6 +1,8 @@
+import copy
 import json
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 import torch
@@ -9,6 +11,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from facechain.consensus.kinds import StageType
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, ConfigError, DatasetError, TrainingDivergedError
+from facechain.gan.model import winograd
 from facechain.gan.model.checkpoints import checkpoint_folder, load_generator
 from facechain.gan.model.presets import PPSA_PAPER, R3_ATTN_32, TINY
 from facechain.gan.stages import read_stages
@@ -219,3 +222,19 @@ def test_images_are_moved_each_by_its_own_way_and_edges_repeat() -> None:
     assert torch.equal(still, image[0])
     assert torch.equal(up[0], image[0, 0, [1, 2, 3, 3]])
     assert torch.equal(left[0], image[0, 0][:, [1, 2, 3, 3]])
+
+
+def test_wide_networks_train_in_tiles_and_resume_exactly(cpu):
+    wide = {part: replace(getattr(TINY, part), widths=(64, 64)) for part in ("generator", "discriminator")}
+    config = replace(TINY, batch=64, total_images=192, **wide)
+    whole, resumed = (Trainer(config, made_faces(people=16, per_person=4).images, cpu) for _ in range(2))
+    with (
+        patch.object(winograd, "halve", wraps=winograd.halve) as halve,
+        patch.object(winograd, "double", wraps=winograd.double) as double,
+    ):
+        whole.run_step()
+    assert (halve.called, double.called) == (True, True)
+    resumed.restore(copy.deepcopy(whole.state()))
+    for trainer in (whole, resumed) * 2:
+        trainer.run_step()
+    assert same(weights(whole), weights(resumed))
