@@ -101,7 +101,7 @@ def read_batch(
     Raises:
         BatchRejected: names the files, what was expected and what came.
     """
-    with open_source(path) as opened:
+    with open_source(path, keep_broken=True) as opened:
         source = _batch_root(opened)
         if BATCH_FILE in source.names:
             return _read_produced(path, source, on_progress)
@@ -124,7 +124,8 @@ def read_objects(
     ``wanted``: file hashes of the only ones that are read.
     """
     sent: set[bytes] = set()
-    with open_source(folder.path) if folder.source is None else nullcontext(folder.source) as opened:
+    known = folder.source
+    with open_source(folder.path, keep_broken=True) if known is None else nullcontext(known) as opened:
         source = _batch_root(opened)
         for name, digest in zip(folder.names, folder.records.file_hashes(), strict=True):
             if digest in sent or (wanted is not None and digest not in wanted):

@@ -40,11 +40,14 @@ EXPECTED: Final = "a folder, a zip archive or an image"
 
 
 @contextmanager
-def open_source(path: Path) -> Iterator[Source]:
-    """Open a folder, a zip archive or an image for reading; BatchRejected when it is none of them."""
+def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
+    """Open a folder, a zip archive or an image for reading; BatchRejected when it is none of them.
+
+    With `keep_broken`, an archive inside that does not open is a file that cannot be read.
+    """
     with ExitStack() as stack:
         if path.is_dir():
-            yield _with_archives(FolderSource(path), stack)
+            yield _with_archives(FolderSource(path), stack, keep_broken=keep_broken)
             return
         if not path.is_file():
             raise BatchRejected(str(path), expected=EXPECTED, got="nothing there")
@@ -55,12 +58,15 @@ def open_source(path: Path) -> Iterator[Source]:
         elif not head.startswith(ARCHIVE_STARTS):
             raise BatchRejected(str(path), expected=EXPECTED, got=describe_bytes(head))
         else:
-            yield _with_archives(stack.enter_context(open_archive(path, file)), stack)
+            archive = stack.enter_context(open_archive(path, file))
+            yield _with_archives(archive, stack, keep_broken=keep_broken)
 
 
-def _with_archives(source: FolderSource | ZipSource, stack: ExitStack, *, depth: int = 0) -> Source:
+def _with_archives(
+    source: FolderSource | ZipSource, stack: ExitStack, *, keep_broken: bool, depth: int = 0
+) -> Source:
     """Return a source with the archives in it opened, which `stack` closes; the source itself when it has none."""
-    archives: dict[str, Source] = {}
+    archives: dict[str, Source | BatchRejected] = {}
     for name in source.names:
         if not name.lower().endswith(ARCHIVE_SUFFIX):
             continue
@@ -69,8 +75,14 @@ def _with_archives(source: FolderSource | ZipSource, stack: ExitStack, *, depth:
             raise BatchRejected(
                 str(what), expected=f"at most {NESTING_MAX} archives in each other", got="more"
             )
-        inner = stack.enter_context(open_archive(what, _searchable(source, name, stack)))
-        archives[name] = _with_archives(inner, stack, depth=depth + 1)
+        try:
+            inner = stack.enter_context(open_archive(what, _searchable(source, name, stack)))
+        except BatchRejected as error:
+            if not keep_broken:
+                raise
+            archives[name] = error
+        else:
+            archives[name] = _with_archives(inner, stack, keep_broken=keep_broken, depth=depth + 1)
     return NestedSource(source, archives) if archives else source
 
 
@@ -78,13 +90,11 @@ def _searchable(source: FolderSource | ZipSource, name: str, stack: ExitStack) -
     """Open an archive where it can be searched: a file as it is, a packed one as a copy."""
     if isinstance(source, FolderSource):
         return stack.enter_context(source.open(name))
+    if source.size_of(name) > NESTED_BYTES_MAX:
+        raise BatchRejected(source.describe(name), expected=f"at most {NESTED_BYTES_MAX} bytes", got="more")
     copy = stack.enter_context(SpooledTemporaryFile(MEMORY_BYTES))  # noqa: SIM115 - the stack closes it
     with source.open(name) as file:
         while piece := file.read(PIECE_BYTES):
-            if copy.tell() > NESTED_BYTES_MAX:
-                raise BatchRejected(
-                    source.describe(name), expected=f"at most {NESTED_BYTES_MAX} bytes", got="more"
-                )
             copy.write(piece)
     return copy
 
@@ -92,7 +102,9 @@ def _searchable(source: FolderSource | ZipSource, name: str, stack: ExitStack) -
 class NestedSource:
     """A source whose archives are folders."""
 
-    def __init__(self, outer: Source, archives: Mapping[str, Source]) -> None:
+    def __init__(self, outer: Source, found: Mapping[str, Source | BatchRejected]) -> None:
+        self._broken = {name: each for name, each in found.items() if isinstance(each, BatchRejected)}
+        archives = {name: each for name, each in found.items() if not isinstance(each, BatchRejected)}
         self._places: dict[str, tuple[Source, str]] = {}
         for name in outer.names:
             inner = archives.get(name)
@@ -107,13 +119,18 @@ class NestedSource:
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         """See :class:`Source`."""
-        source, inside = self._places[name]
+        source, inside = self._place(name)
         return source.read(inside, max_bytes=max_bytes)
 
     def head(self, name: str) -> bytes:
         """See :class:`Source`."""
-        source, inside = self._places[name]
+        source, inside = self._place(name)
         return source.head(inside)
+
+    def _place(self, name: str) -> tuple[Source, str]:
+        if name in self._broken:
+            raise self._broken[name]
+        return self._places[name]
 
     def describe(self, name: str) -> str:
         """See :class:`Source`."""

@@ -85,7 +85,10 @@ def read_images_of(
 
 def _is_image(source: Source, name: str) -> bool:
     """Tell by the ending of its name, so that a damaged image is noticed; other files are looked into."""
-    return splitext(name)[1].lower() in SUFFIXES or format_of(source.head(name)) is not None
+    try:
+        return splitext(name)[1].lower() in SUFFIXES or format_of(source.head(name)) is not None
+    except BatchRejected:
+        return True  # it may be one, and is named among the damaged
 
 
 def _size(image: ImageFacts) -> tuple[int, int]:

@@ -248,6 +248,10 @@ class ZipSource:
         with self.open(name) as file:
             return file.read(HEAD_BYTES)
 
+    def size_of(self, name: str) -> int:
+        """Return the bytes that a member claims; the standard library hands out no more."""
+        return self._members[name].file_size
+
     @contextmanager
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Unpack a member while it is read; BatchRejected when it is damaged."""

@@ -431,3 +431,18 @@ def test_objects_are_read_once_and_never_another_file(tmp_path: Path) -> None:
     shutil.rmtree(tmp_path)
     with pytest.raises(BatchRejected):
         list(read_objects(batch))
+
+
+def test_damaged_captions_and_archives_are_named_together_and_can_be_skipped(tmp_path):
+    path = tmp_path / "a.zip"
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.writestr("good.png", make_png(1))
+        for name in ("caption.txt", "cut.zip", "huge.zip"):
+            archive.writestr(name, b"PK")
+        archive.getinfo("caption.txt").CRC ^= 1
+        archive.getinfo("huge.zip").file_size = 2**33
+    with pytest.raises(BatchRejected, match=r"caption.*CRC.*cut.*a zip archive.*huge.*at most 4294967296"):
+        read_batch(path)
+    batch = read_batch(path, skip_damaged=True)
+    assert batch.omitted == tuple(f"{path}/{name}" for name in ("caption.txt", "cut.zip", "huge.zip"))
+    assert [data for _, data in read_objects(batch)] == [make_png(1)]
