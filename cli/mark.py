@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from .common.marking import MarkSigner
     from .common.watermarking import WatermarkChoice
 
+MARKED_GROWTH_MAX: Final = 2
+"""A copy has a manifest more than its picture, and is coded anew if it has a watermark."""
 MARKED: Final = "marked"
 FOUND: Final = "found"
 
@@ -122,10 +124,11 @@ def _number(out: Path, names: Sequence[str]) -> Numbering:
     """Give pictures the numbers that their watermarks say, and leave them where `submit` finds them."""
     from ..consensus.watermark_code import NUMBERING_FILE, Numbering
     from ..gan.documents import write_atomically
+    from ..node.client.batch.numbering import NUMBERING_BYTES_MAX
 
     file = out / NUMBERING_FILE
     known = (
-        Numbering.decode(file.read_bytes())
+        Numbering.decode(_read(file, NUMBERING_BYTES_MAX))
         if file.exists()
         else Numbering(seed=secrets.token_bytes(32), numbers={})
     )
@@ -134,15 +137,20 @@ def _number(out: Path, names: Sequence[str]) -> Numbering:
     return numbering
 
 
+def _read(path: Path, max_bytes: int) -> bytes:
+    size = path.stat().st_size
+    if size > max_bytes:
+        raise UsageError(f"size of {path.name}", expected=f"at most {max_bytes} bytes", got=str(size))
+    return path.read_bytes()
+
+
 def _mark_file(marker: Marker, source: Path, target: Path, watermark: bytes | None) -> str:
     from ..consensus.image import MAX_FILE_BYTES
     from ..gan.documents import write_atomically
 
-    if source.stat().st_size > MAX_FILE_BYTES:
-        raise UsageError("size", expected=f"at most {MAX_FILE_BYTES} bytes", got=str(source.stat().st_size))
-    data = source.read_bytes()
+    data = _read(source, MAX_FILE_BYTES)
     if target.exists():
-        if marker.has_made(target.read_bytes(), data, watermark):
+        if marker.has_made(_read(target, MARKED_GROWTH_MAX * MAX_FILE_BYTES), data, watermark):
             return FOUND
         raise RefusedError(
             str(target),
@@ -156,9 +164,11 @@ def _mark_file(marker: Marker, source: Path, target: Path, watermark: bytes | No
 
 
 def _each(pictures: Sequence[Path], out: Path) -> Iterator[tuple[Path, Path]]:
-    """Yield each picture, and its name below `out`: folders keep their order, other files stay behind."""
+    """Yield each picture, and its name below `out`: folders keep their order, other files are named."""
     from ..consensus.picture import SUFFIXES
+    from ..node.client.batch.plain import listed
 
+    others = []
     made = out.resolve()
     for given in pictures:
         if not given.is_dir():
@@ -171,6 +181,10 @@ def _each(pictures: Sequence[Path], out: Path) -> Iterator[tuple[Path, Path]]:
             for path in (Path(folder) / name for name in sorted(names) if name[0] != "."):
                 if path.suffix.lower() in SUFFIXES:
                     yield path, path.relative_to(given)
+                else:
+                    others.append(str(path))
+    if others:
+        say(f"left out, no pictures: {listed(others)}")
 
 
 def _digest(generator: str) -> bytes:

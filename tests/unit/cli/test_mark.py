@@ -175,3 +175,17 @@ def test_without_the_extra_it_is_named(
     monkeypatch.setitem(sys.modules, package, None)
     assert run(["mark", str(folder), "--out", str(folder / "out")]) == 5
     assert "facechain-node[c2pa]" in capsys.readouterr().err
+
+
+def test_files_that_stay_behind_are_named(folder, root, capsys):
+    assert run(["mark", str(folder), "--out", str(folder.parent / "out")]) == 0
+    assert f"left out, no pictures: {folder / 'names.txt'}\n" in capsys.readouterr().err
+
+
+def test_a_numbering_beyond_its_limit_is_refused(folder, root, capsys):
+    out = folder.parent / "out"
+    out.mkdir()
+    with (out / "facechain-watermarks.json").open("wb") as file:
+        file.truncate(2**28 + 1)
+    assert run(["mark", str(folder), "--out", str(out), "--watermark"]) == 3
+    assert f"at most {2**28} bytes" in capsys.readouterr().err
