@@ -67,7 +67,7 @@ class File:
                 f"{self.path} is too large", expected=f"at most {max_bytes} bytes", got=str(self.size_bytes)
             )
         with self.open() as file:
-            return file.read()
+            return file.read(self.size_bytes + 1)
 
 
 def list_files(root: Path, census: Census) -> Iterator[File]:
@@ -155,12 +155,12 @@ def _readable(name: str) -> str:
 
 
 def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: Census) -> Iterator[File]:
-    with _opened(file, what) as archive:
+    with open_archive(file, what) as archive:
         members = archive.infolist()
         listed = sorted(zip(members, member_paths(members), strict=True), key=lambda pair: pair[0].filename)
         for member, path in listed:
             shown = f"{what}/{path}" if prefix else path
-            if member.is_dir():
+            if path.endswith("/"):
                 continue
             if is_litter(path):
                 census.leave(SYSTEM)
@@ -182,7 +182,7 @@ def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: 
 
 
 @contextmanager
-def _opened(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
+def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
     """Open an archive unless it says that it has too many members: listing them would take long."""
     size = file.seek(0, os.SEEK_END)
     file.seek(max(0, size - END_RECORD_BYTES))

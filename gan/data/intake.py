@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
@@ -26,6 +26,8 @@ FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
 """What release 0.1.0 took for pictures."""
 
 Progress = Callable[[int], object]
+Side = bool | None
+"""Whether a picture is for training, if the data set says. One that is on both sides stays on both, so that scores can tell."""
 
 
 class Intake:
@@ -55,8 +57,9 @@ class Intake:
         self._finish = finish
         self._progress = progress
         self._frames: list[Pixels] = []
-        self._problems: list[DatasetError] = []
-        self._places: dict[bytes, list[str]] = defaultdict(list)
+        self._problems: list[tuple[str, str]] = []
+        """Path and reason: an error would keep the file's bytes alive."""
+        self._places: dict[bytes, list[tuple[str, Side]]] = defaultdict(list)
         self._digest = hashlib.sha256()
         self._former = hashlib.sha256()
         self.names: list[str] = []
@@ -73,43 +76,50 @@ class Intake:
         """The digest by release 0.1.0, which counted copies as pictures of their own."""
         return self._former.hexdigest()
 
-    def take(self, file: File) -> bool:
+    def take(self, file: File, side: Side = None) -> bool:
         """Take a picture; False for every other file.
 
         Raises:
-            DatasetError: too many pictures, a file that is too large, or one of another size.
+            DatasetError: too many pictures.
         """
         ending = PurePosixPath(file.path).suffix.lower()
         if ending not in SUFFIXES:
             return False
+        try:
+            self._take_picture(file, ending, side)
+        except DatasetError as error:
+            if len(self._frames) >= MAX_IMAGES:
+                raise
+            self._problems.append((file.path, error.diagnostics()))
+        return True
+
+    def _take_picture(self, file: File, ending: str, side: Side) -> None:
         data = file.read()
         content = hashlib.sha256(data).digest()
         line = f"{len(file.name)}:{file.name}".encode(errors="surrogateescape") + content
         if ending in FORMER_SUFFIXES:
             self._former.update(line)
-        places = self._places[content]
+        places = self._seen_at(content, side)
         own = f"/{file.inside}"
-        places.append(own)
-        if any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places[:-1]):
+        is_copy = any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places)
+        self._places[content].append((own, side))
+        if is_copy:
             self._census.leave(COPY)
-            return True
-        try:
-            self._add(file.name, file.path, self._finish(decode_image(file.path, data, self._resolution)))
-        except DatasetError as error:
-            self._problems.append(error)
-            return True
+            return
+        self._add(file.name, file.path, self._finish(decode_image(file.path, data, self._resolution)))
         self._digest.update(line)
         self.file_hashes.append(content)
-        return True
 
-    def take_row(self, table: File, number: int, frame: Pixels) -> bool:
+    def _seen_at(self, content: bytes, side: Side) -> Iterator[str]:
+        return (place for place, other in self._places[content] if None in {side, other} or side == other)
+
+    def take_row(self, table: File, number: int, frame: Pixels, side: Side = None) -> bool:
         """Take a picture that a row of a table holds as numbers; False for a copy of one in another table."""
         content = hashlib.sha256(frame.tobytes()).digest()
-        places = self._places[content]
-        if any(place != table.name for place in places):
+        if any(place != table.name for place in self._seen_at(content, side)):
             self._census.leave(COPY)
             return False
-        places.append(table.name)
+        self._places[content].append((table.name, side))
         name = f"{table.name}/{number:06d}"
         self._add(name, name, self._finish(fit(Image.fromarray(frame), self._resolution)))
         self._digest.update(f"{len(name)}:{name}".encode(errors="surrogateescape") + content)
@@ -139,13 +149,13 @@ class Intake:
             DatasetError: there is none, or some could not be decoded; each of them is named.
         """
         if len(self._problems) == 1:
-            raise self._problems[0]
+            raise DatasetError(self._problems[0][1])
         if self._problems:
-            shown = "; ".join(problem.diagnostics() for problem in self._problems[:PROBLEMS_SHOWN])
-            rest = len(self._problems) - PROBLEMS_SHOWN
+            shown = "; ".join(reason for _, reason in self._problems[:PROBLEMS_SHOWN])
+            rest = ", ".join(path for path, _ in self._problems[PROBLEMS_SHOWN:])
             raise DatasetError(
                 f"{len(self._problems)} pictures cannot be taken: {shown}"
-                + (f"; and {rest} more" if rest > 0 else "")
+                + (f"; the others: {rest}" if rest else "")
             )
         if not self._frames:
             left = f", left out: {self._census.reasons()}" if self._census.left_out else ""

@@ -6,6 +6,7 @@ megapixels is shrunk while it is decoded, where its format allows that, or right
 
 from __future__ import annotations
 
+import math
 import warnings
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
@@ -46,6 +47,9 @@ LONG_SAMPLES: Final = frozenset({"I", "F"})
 
 SHRINKING: Final = (1, 2, 4, 8)
 """Factors by which a JPEG can be shrunk while it is decoded."""
+
+STRIP_ROWS: Final = 16
+"""Of a shrunk picture that are made at once."""
 
 
 def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
@@ -107,8 +111,18 @@ def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Imag
         picture.draft("RGB", (picture.width // drafted, picture.height // drafted))
     factor = _shrink_factor(picture.size)
     turn = find_turn(picture)
-    colour = to_rgb(picture.reduce(factor) if factor > 1 else picture)
+    colour = _shrunk(picture, factor) if factor > 1 else to_rgb(picture)
     return colour if turn is None else colour.transpose(turn)
+
+
+def _shrunk(picture: Image.Image, factor: int) -> Image.Image:
+    """In colour, a strip at a time: Pillow shrinks no palette and no 16 bits, and would copy all of a picture with alpha."""
+    width, height = picture.size
+    small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
+    for row in range(0, small.height, STRIP_ROWS):
+        strip = picture.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
+        small.paste(to_rgb(strip).reduce(factor), (0, row))
+    return small
 
 
 def _shrink_factor(size: tuple[int, int]) -> int:

@@ -13,12 +13,13 @@ import re
 import unicodedata
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import IO, Final
 
 from ..errors import DatasetError
 from .files import File
 
 MAX_TABLE_BYTES: Final = 2**30
+MAX_LINE_CHARACTERS: Final = 2**20
 SAMPLE_BYTES: Final = 2**16
 """Of a table, to find its header in."""
 
@@ -137,9 +138,20 @@ def _plain(cell: str) -> str:
     return unicodedata.normalize("NFC", _WHITE.sub(" ", cell).strip())
 
 
+def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
+    with io.TextIOWrapper(opened, encoding=encoding, newline=None) as text:
+        for number, line in enumerate(iter(lambda: text.readline(MAX_LINE_CHARACTERS + 1), ""), 1):
+            if len(line) > MAX_LINE_CHARACTERS:
+                raise DatasetError(
+                    f"{file.path} line {number} is too long",
+                    expected=f"at most {MAX_LINE_CHARACTERS} characters",
+                )
+            yield line
+
+
 def _rows(file: File, form: _Form) -> Iterator[Row]:
     with file.open() as opened:
-        text = io.TextIOWrapper(opened, encoding=form.encoding, newline=None)
+        text = _lines(file, opened, form.encoding)
         reader = csv.reader(text, delimiter=form.delimiter, skipinitialspace=True, strict=True)
         try:
             for _ in range(form.titles):
@@ -161,7 +173,8 @@ def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
     """Name the first line that is no text of this encoding; which code page it is in, its bytes cannot tell."""
     number, start, line = 1, 0, b""
     with file.open() as opened:
-        for number, line in enumerate(opened, 1):  # noqa: B007 - both are told
+        for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - it is told
+            line = raw.encode("latin-1")
             try:
                 line.decode(encoding)
             except UnicodeDecodeError as error:

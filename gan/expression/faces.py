@@ -18,11 +18,11 @@ from PIL import Image
 
 from ..data.census import NO_CLASS, UNDECIDED, Census
 from ..data.files import File, list_files, one_file
-from ..data.intake import Intake
+from ..data.intake import Intake, Side
 from ..data.pictures import Pixels
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS
-from .labels import ALIASES, SELECTION, TRAINING, UNKNOWN_USAGE, Label, Labels, class_number
+from .labels import ALIASES, SELECTION, TRAINING, UNKNOWN_USAGE, Label, Labels, class_number, usage_by_folder
 from .pixel_tables import TABLE_SUFFIX, read_faces
 
 __all__ = [
@@ -133,7 +133,8 @@ def open_faces(
     labels = Labels(census)
     rows: dict[int, Label] = {}
     for file in _files(path, census):
-        if intake.take(file) or _take_table(file, intake, census, rows, need_labels=need_labels):
+        side = _side(usage_by_folder(file.path))
+        if intake.take(file, side) or _take_table(file, intake, census, rows, need_labels=need_labels):
             continue
         if not need_labels or not labels.take(file):
             census.leave_file(file.path)
@@ -155,6 +156,10 @@ def open_faces(
 _NOTHING_SAID: Final = Label(number=None, usage=UNKNOWN_USAGE)
 
 
+def _side(usage: str) -> Side:
+    return None if usage == UNKNOWN_USAGE else usage == TRAINING
+
+
 def _files(path: Path, census: Census) -> Iterator[File]:
     """The files of a data set; a table may be one by itself."""
     if path.is_file() and path.suffix.lower() == TABLE_SUFFIX:
@@ -173,7 +178,9 @@ def _take_table(
     for number, row in enumerate(rows):
         if need_labels and row.label is None:
             census.leave(NO_CLASS)
-        elif intake.take_row(file, number, row.frame) and row.label is not None:
+            continue
+        side = _side((row.label or _NOTHING_SAID).usage)
+        if intake.take_row(file, number, row.frame, side) and row.label is not None:
             labels[len(intake.names) - 1] = row.label
     return True
 

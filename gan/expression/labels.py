@@ -93,9 +93,15 @@ def _letters(word: str) -> str:
     return re.sub(r"[\W_]", "", unicodedata.normalize("NFKC", word)).lower()
 
 
+def usage_by_name(name: str) -> str:
+    """What a folder, an archive or a table is for by its name, such as `train.csv` or `Test Set`."""
+    word = re.sub(r"(data|dataset|set|images)?(zip|csv)?$", "", _letters(name))
+    return USAGES.get(word, UNKNOWN_USAGE)
+
+
 def usage_by_folder(path: str) -> str:
     """What an image is for by the folders that it lies in, such as Kaggle's `train` and `test`."""
-    known = (USAGES.get(part.lower()) for part in reversed(PurePosixPath(path).parts[:-1]))
+    known = map(usage_by_name, reversed(PurePosixPath(path).parts[:-1]))
     return next(filter(None, known), UNKNOWN_USAGE)
 
 

@@ -17,7 +17,7 @@ from ..data.files import File
 from ..data.pictures import Pixels
 from ..data.tables import Row, read_table
 from ..errors import DatasetError
-from .labels import CLASS_COLUMNS, Label, row_label, usage_of
+from .labels import CLASS_COLUMNS, Label, row_label, usage_by_folder, usage_by_name
 
 PIXELS: Final = "pixels"
 TABLE_SUFFIX: Final = ".csv"
@@ -65,6 +65,4 @@ def _read(file: File, row: Row) -> PixelRow:
 
 def _usage_of_table(file: File) -> str:
     """What the rows of Kaggle's `train.csv` are for, which has no column that says it."""
-    stem = PurePosixPath(file.path).stem
-    known = usage_of(stem)
-    return "" if known == stem else known
+    return usage_by_name(PurePosixPath(file.path).name) or usage_by_folder(file.path)

@@ -14,6 +14,7 @@ import numpy as np
 from ..batch.folder import BATCH_FILE, IMAGES
 from ..data.census import Census
 from ..data.datasets import IMAGE_SUFFIXES, MAX_ENTRY_BYTES, decode_image
+from ..data.files import open_archive
 from ..errors import DatasetError
 from ..faces.generation import MANIFEST_FILE
 from ..stages import STAGE_FILE
@@ -55,7 +56,7 @@ def open_images(
 
 def is_produced(path: Path) -> bool:
     """Whether the producer's own files lie beside the images of this folder or zip."""
-    return any(name in _top_names(path) for name in PRODUCED_FILES)
+    return bool(_top_names(path))
 
 
 def is_batch(path: Path) -> bool:
@@ -116,8 +117,5 @@ def _top_names(path: Path) -> frozenset[str]:
         return frozenset(name for name in PRODUCED_FILES if (path / name).is_file())
     if not zipfile.is_zipfile(path):
         return frozenset()
-    try:
-        with zipfile.ZipFile(path) as archive:
-            return frozenset(archive.namelist()) & frozenset(PRODUCED_FILES)
-    except zipfile.BadZipFile as error:
-        raise DatasetError("damaged archive", expected="a zip", got=f"{path}: {error}") from error
+    with path.open("rb") as file, open_archive(file, str(path)) as archive:
+        return frozenset(archive.namelist()) & frozenset(PRODUCED_FILES)

@@ -211,3 +211,25 @@ def test_native_size_must_be_one_size(tmp_path: Path) -> None:
     (tmp_path / "b.png").write_bytes(png(np.zeros((8, 9, 3), dtype=np.uint8)))
     with pytest.raises(DatasetError, match="differs in size"):
         open_dataset(tmp_path, resolution=None)
+
+
+def test_members_that_do_not_unpack_are_all_named(tmp_path):
+    names = [f"{number:02d}.png" for number in range(12)]
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        for name in names:
+            archive.writestr(name, name)
+            archive.getinfo(name).CRC ^= 1
+    with pytest.raises(DatasetError, match="12 pictures cannot be taken") as raised:
+        open_dataset(tmp_path / "a.zip", resolution=16)
+    assert all(name in str(raised.value) for name in names)
+
+
+def test_reading_ends_at_the_first_picture_too_many(tmp_path, monkeypatch):
+    monkeypatch.setattr("facechain.gan.data.intake.MAX_IMAGES", 2)
+    with pytest.raises(DatasetError, match=r"^too many images"):
+        open_dataset(write_folder(made_faces(people=3, per_person=2), tmp_path / "a"), resolution=16)
+
+
+def test_what_browsers_save_as_jfif_is_taken(tmp_path):
+    Image.new("RGB", (16, 16)).save(tmp_path / "a.jfif", "JPEG")
+    assert open_dataset(tmp_path, resolution=16).names == ("a.jfif",)

@@ -2,6 +2,7 @@
 
 import os
 import sys
+import tracemalloc
 import zipfile
 from pathlib import Path
 
@@ -36,6 +37,7 @@ def test_what_systems_left_is_counted_and_not_searched(tmp_path: Path) -> None:
 
 def test_an_archive_of_powershell_has_folders(tmp_path: Path) -> None:
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr("faces\\empty\\", b"")
         archive.writestr("faces\\b\\1.png", b"x")
         archive.writestr("__MACOSX/faces/._1.png", b"x")
     names, census = listed(tmp_path / "a.zip")
@@ -88,3 +90,18 @@ def test_a_folder_that_cannot_be_read_is_no_empty_one(
     monkeypatch.setattr(os, "scandir", scandir)
     with pytest.raises(DatasetError, match=r"folder cannot be read.*Permission denied"):
         listed(tmp_path)
+
+
+def test_a_member_is_not_unpacked_beyond_the_size_that_it_states(tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.zip", "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("a.png", bytes(2**24))
+        archive.getinfo("a.png").file_size = 100
+    listing = list_files(tmp_path / "a.zip", Census())
+    file = next(listing)
+    tracemalloc.start()
+    try:
+        with pytest.raises(DatasetError, match="CRC"):
+            file.read()
+        assert tracemalloc.get_traced_memory()[1] < 2**20
+    finally:
+        tracemalloc.stop()

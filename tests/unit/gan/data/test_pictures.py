@@ -56,23 +56,35 @@ def test_large_pictures_are_shrunk_and_look_the_same(coding: str, monkeypatch: p
     assert np.abs(after.astype(int) - before).max() <= 4
 
 
-def test_a_photograph_of_100_megapixels_takes_little_memory(tmp_path: Path) -> None:
-    Image.linear_gradient("L").resize((11_600, 8_700)).save(tmp_path / "a.jpg")
+@pytest.mark.parametrize("mode", ["1", "L", "P", "I;16", "RGB", "RGBA"])
+def test_large_pictures_of_every_kind_shrink_as_their_colours_would(mode, monkeypatch):
+    levels = np.resize(SLOPE, (301, 301))
+    wide = Image.fromarray(levels.astype(np.uint16) * 257)
+    data = saved(wide if mode == "I;16" else Image.fromarray(levels).convert(mode), "PNG")
+    expected = Image.fromarray(decode_image("a", data, None)).reduce(2)
+    monkeypatch.setattr(pictures, "MAX_SOURCE_PIXELS", 200 * 200)
+    assert np.array_equal(decode_image("a", data, 151), expected)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="asks /proc")
+@pytest.mark.parametrize("mode, coding, mebibytes", [("RGB", "JPEG", 100), ("RGBA", "PNG", 512)])
+def test_100_megapixels_stay_within_their_memory(mode, coding, mebibytes, tmp_path):
+    Image.new(mode, (11_600, 8_700), "teal").save(tmp_path / "a", coding, compress_level=1)
     program = (
-        "import resource, sys; from facechain.gan.data.pictures import decode_image\n"
+        "import sys; from facechain.gan.data.pictures import decode_image\n"
         "data = open(sys.argv[1], 'rb').read()\n"
-        "most = lambda: resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024\n"
+        "most = lambda: int(open('/proc/self/status').read().split('VmHWM:')[1].split()[0]) // 1024\n"
         "before = most(); print(decode_image('a', data, 64).shape, most() - before)"
     )
     told = subprocess.run(
-        [sys.executable, "-c", program, tmp_path / "a.jpg"],
+        [sys.executable, "-c", program, tmp_path / "a"],
         env={"PYTHONPATH": str(LAYOUT)},
         capture_output=True,
         text=True,
         check=True,
     ).stdout
     assert told.startswith("(64, 64, 3)")
-    assert int(told.split()[-1]) < 100  # MiB; whole, it would take 400
+    assert int(told.split()[-1]) < mebibytes
 
 
 def test_what_would_take_too_much_memory_is_refused_by_name(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -72,3 +72,13 @@ def test_a_table_over_the_limit_is_refused_unread(tmp_path: Path, monkeypatch: p
     monkeypatch.setattr(tables, "MAX_TABLE_BYTES", 20)
     with pytest.raises(DatasetError, match="expected at most 20 bytes"):
         rows(stored(tmp_path, TEXT.encode()))
+
+
+def test_a_line_without_end_is_refused_by_its_number(tmp_path):
+    with pytest.raises(DatasetError, match="line 4 is too long"):
+        rows(stored(tmp_path, TEXT.encode() + b"a," * 2**20))
+
+
+def test_a_code_page_is_told_by_its_line_also_where_returns_end_lines(tmp_path):
+    with pytest.raises(DatasetError, match="line 3 cannot be read"):
+        rows(stored(tmp_path, "file,identity\r0.png,Ann\r1.png,José\r".encode("mac-roman")))

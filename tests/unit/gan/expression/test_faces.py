@@ -252,3 +252,22 @@ def test_an_archive_beside_its_unpacked_folder_counts_once(tmp_path: Path) -> No
     both = open_faces(tmp_path, resolution=SIDE)
     assert len(alone) == 15
     assert (both.names, both.digest, both.usages) == (alone.names, alone.digest, alone.usages)
+
+
+@pytest.mark.parametrize(
+    "training, test", [("train", "test"), ("Training", "Public Test"), ("training_set", "Test-Images")]
+)
+@pytest.mark.parametrize("form", ["folders", "archives", "tables"])
+def test_names_tell_what_is_for_training_and_a_face_on_both_sides_stays_known(training, test, form, tmp_path):
+    for name, numbers in ((training, (1, 2, 3)), (test, (3, 4))):
+        files = {f"happy/{number}.png": grey_png(GREY + number) for number in numbers}
+        if form == "folders":
+            unpacked(files, tmp_path / name)
+        elif form == "archives":
+            zipped(files, tmp_path / f"{name}.zip")
+        else:
+            (tmp_path / f"{name}.csv").write_bytes(table([FER[number][::2] for number in (0, *numbers)]))
+    faces = open_faces(tmp_path, resolution=SIDE)
+    learned, tested = faces.of_usage("Training"), faces.of_usage("Test", "PublicTest")
+    assert len(learned) == 3
+    assert tested.copies_of(learned).tolist() == [True, False]
