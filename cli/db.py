@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from ..node.maintenance.verification import Check, Verification
     from ..node.settings.data_dir import DataDir
 
-_HASH_BYTES = 32
-
 
 @click.group()
 def db() -> None:
@@ -332,11 +330,10 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
 
 
 def _hash(text: str) -> bytes:
-    try:
-        value = bytes.fromhex(text)
-    except ValueError:
-        value = b""
-    if len(value) != _HASH_BYTES:
+    from ..node.client.hashes import parse_hash
+
+    value = parse_hash(text)
+    if value is None:
         raise UsageError("--expect", expected="a block hash of 64 hexadecimal digits", got=text)
     return value
 

@@ -6,6 +6,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytest
 from PIL import Image, ImageOps
 
@@ -62,11 +63,13 @@ def page_of(url: str, data: bytes) -> str:
 def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Capture) -> None:
     output(capsys, *submit(images(tmp_path / "faces", 3)))
     picture = Image.open(io.BytesIO(make_picture(1).data)).convert("RGB")
+    grey = Image.fromarray(np.asarray(picture.convert("L"), np.uint16) * 256 + 7)
     copies = {
         "opaque alpha": (coded(picture.convert("RGBA"), "PNG"), "verified", None),
         "bmp": (coded(picture, "BMP"), "verified", None),
         "tiff": (coded(picture, "TIFF"), "verified", None),
         "avif": (coded(enlarged(picture), "AVIF", quality=90), "altered", None),
+        "grey of 16 bits": (coded(grey, "PNG"), "altered", None),
         "exif": (turned_by_exif(picture), "altered", None),
         "mirrored": (coded(ImageOps.mirror(picture), "PNG"), "altered", "mirrored"),
         "turned": (coded(picture.transpose(Image.Transpose.ROTATE_90), "PNG"), "altered", "turned"),
@@ -100,6 +103,16 @@ def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Captur
         if change is not None:
             assert answer["headline"].endswith(change)
             assert f"{change}." in page
+
+
+def test_a_proof_holds_for_the_same_pixels_with_opaque_alpha(keeper, tmp_path, capsys):
+    output(capsys, *submit(images(tmp_path / "faces", 2)))
+    original, copy, proof = (tmp_path / name for name in ("a.png", "b.png", "a.fcproof"))
+    original.write_bytes(make_picture(1).data)
+    Image.open(original).convert("RGBA").save(copy)
+    output(capsys, "audit", str(original), "--proof", str(proof))
+    assert run(["verify", str(copy), str(proof)]) == 0
+    assert "same pixels, file re-coded" in capsys.readouterr().out
 
 
 class OldNode(NodeApi):

@@ -55,7 +55,7 @@ def test_tools_beside_a_running_node_and_after_it(network: NetworkRecord, tmp_pa
     levels = [check["level"] for check in checked["checks"]]
     assert levels == sorted(levels)
     assert {*levels} == {0, 1, 2, 3, 4}
-    imported = db(other, "snapshot", "import", str(file), "--expect", exported["hash"])
+    imported = db(other, "snapshot", "import", str(file), "--expect", f"0x{exported['hash']}")
     assert imported["state_root"] == exported["state_root"]
     with NodeProcess(other, network.genesis_file) as again:
         assert again.status().tip.hex() == exported["hash"]
