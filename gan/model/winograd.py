@@ -113,5 +113,6 @@ class _Overlay(torch.autograd.Function):
 
 def _cells(padded: Tensor) -> Tensor:
     """(N, 8T + 2, 8T + 2, F) seen as (5, 5, N, T, T, 2, 2, F)."""
-    cells = padded.unflatten(2, (-1, 2)).unflatten(1, (-1, 2))
+    count, side, _, channels = padded.shape
+    cells = padded.view(count, side // 2, 2, side // 2, 2, channels)
     return cells.unfold(1, CELLS, TILE).unfold(3, CELLS, TILE).permute(6, 7, 0, 1, 3, 2, 4, 5)
