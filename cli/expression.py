@@ -264,7 +264,7 @@ def emit_line(content: dict[str, Any]) -> None:
 
 
 def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
-    from ..gan.expression.labels import TRAINING, UNKNOWN_USAGE, usage_of
+    from ..gan.expression.labels import TRAINING, USAGES, usage_of
 
     counts = found.usage_counts()
     wanted = tuple(map(usage_of, usages)) or tuple(name for name in counts if name != TRAINING)
@@ -276,8 +276,10 @@ def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
     left_out = {name: count for name, count in counts.items() if name not in wanted}
     if left_out:
         say(f"left out: {_counts(left_out)} (choose with --usage)")
-    if unknown := chosen.usages.count(UNKNOWN_USAGE):
-        say(f"{unknown:,} images have no usage: if the classifier was trained on them, the score is too good")
+    if unknown := len(chosen) - len(chosen.of_usage(*USAGES.values())):
+        say(
+            f"{unknown:,} images have no known usage: if the classifier was trained on them, the score is too good"
+        )
     return chosen
 
 

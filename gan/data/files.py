@@ -5,6 +5,7 @@ Owns their order, their names and the limits on them. It reads a file when it is
 
 from __future__ import annotations
 
+import lzma
 import os
 import zipfile
 import zlib
@@ -35,6 +36,8 @@ MEMORY_BYTES: Final = 64 * 2**20
 UNPACK_ERRORS: Final = (
     zipfile.BadZipFile,
     zlib.error,
+    lzma.LZMAError,
+    OSError,  # of bzip2
     EOFError,
     NotImplementedError,
     RuntimeError,

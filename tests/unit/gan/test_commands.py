@@ -104,6 +104,8 @@ def test_a_signal_ends_training_with_a_checkpoint(sent: int, tmp_path: Path) -> 
     assert told["images_seen"] > 0
     images = invoke("generate", "--count", 1, "--out", tmp_path / "out", "--checkpoint", tmp_path / "run")
     assert f"unfinished: it has seen {told['images_seen']:,} of 400,000 images" in images.stderr
+    places = ("--out", tmp_path / "batch", "--checkpoint", tmp_path / "run", "--data-dir", tmp_path / "data")
+    assert "unfinished" in invoke("produce", "--count", 8, "--clusters", 2, "--no-submit", *places).stderr
 
 
 def test_a_resumed_run_keeps_its_own_settings(tmp_path: Path) -> None:

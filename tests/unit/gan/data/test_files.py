@@ -105,3 +105,13 @@ def test_a_member_is_not_unpacked_beyond_the_size_that_it_states(tmp_path):
         assert tracemalloc.get_traced_memory()[1] < 2**20
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_DEFLATED, zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
+def test_a_damaged_member_is_named_however_it_was_packed(method, tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.zip", "w", method) as archive:
+        archive.writestr("a.png", bytes(range(256)))
+    data = (tmp_path / "a.zip").read_bytes()
+    (tmp_path / "a.zip").write_bytes(data[:44] + b"\xff" * 40 + data[84:])
+    with pytest.raises(DatasetError, match=r"a\.png is damaged"):
+        [file.read() for file in list_files(tmp_path / "a.zip", Census())]

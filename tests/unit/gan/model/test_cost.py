@@ -4,7 +4,7 @@ import pytest
 
 from facechain.gan.model.config import LossConfig, LossKind
 from facechain.gan.model.cost import training_cost
-from facechain.gan.model.presets import PPSA_PAPER, PPSA_PLUS, TINY
+from facechain.gan.model.presets import PPSA_MATCHING, PPSA_PAPER, PPSA_PLUS, TINY
 
 
 def test_cost_of_the_paper_s_network_is_counted_by_hand() -> None:
@@ -38,3 +38,10 @@ def test_one_pass_for_both_networks_saves_a_fifth_of_the_work() -> None:
         for loss in (PPSA_PLUS.loss, replace(PPSA_PLUS.loss, single_pass=True))
     )
     assert 0.75 < once / twice < 0.85
+
+
+def test_matching_costs_more_the_larger_its_teacher_sees_the_faces() -> None:
+    none, small, large = (
+        training_cost(replace(PPSA_MATCHING, matching_side=side))["gflop_per_image"] for side in (0, 64, 224)
+    )
+    assert none < small < large
