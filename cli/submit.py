@@ -73,7 +73,7 @@ __all__ = (
     help="Upload the images encrypted, for viewers that you choose with `facechain view grant`; as --private otherwise.",
 )
 @click.option(
-    "--skip-damaged", is_flag=True, help="Go without the images that cannot be registered, and name them."
+    "--skip-damaged", is_flag=True, help="Go without refused images and unreadable files, and name them."
 )
 @click.option("--no-objects", is_flag=True, help="Do not upload the images to the node.")
 @click.option(
