@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from functools import partial
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement
 from facechain.node.peers.dialer import WrongNetworkPeers
+from facechain.node.peers.rules import duplicates
 from facechain.node.service import clock_ms
 from facechain.node.wire.messages import Address
 from support.chain import PRODUCER, SUBMITTER, ChainBuilder, keys, make_genesis
@@ -82,21 +84,28 @@ async def test_a_node_comes_back_with_its_chain_and_its_queue(tmp_path: Path, ge
         await again.until(lambda: confirmed(again, wanted))
 
 
-async def test_two_connections_to_one_node_become_one(tmp_path: Path, genesis: Genesis) -> None:
+@pytest.mark.parametrize("names", ["ab", "ba"])
+async def test_two_connections_to_one_node_become_one(
+    tmp_path: Path, genesis: Genesis, monkeypatch: pytest.MonkeyPatch, names: str
+) -> None:
+    """The one that the smaller key opened stays, whether it came first or second."""
+    monkeypatch.setattr(duplicates, "CROSSING_SECONDS", math.inf)
     async with (
-        live_node(tmp_path / "a", genesis) as first,
-        live_node(tmp_path / "b", genesis, peers=[first]) as second,
+        live_node(tmp_path / "first", genesis, identity=names[0]) as first,
+        live_node(tmp_path / "second", genesis, identity=names[1], peers=[first]) as second,
     ):
-        await second.until(lambda: len(second.node.peers()) == 1)
-        first.node.peering.book.add_manual("localhost", second.addresses.peer.port)
-        await first.until(lambda: any(entry.last_success_ms for entry in first.node.peering.book.entries()))
-        await first.until(lambda: len(first.node.peers()) == 1 and len(second.node.peers()) == 1)
-        (there,), (here,) = first.node.peers(), second.node.peers()
-        assert (there.node_key, here.node_key) == (
-            second.node.status().node_key,
-            first.node.status().node_key,
-        )
-        assert there.inbound != here.inbound, "two ends of one connection"
+        await second.until(lambda: first.node.peers() and second.node.peers())
+        book = first.node.peering.book
+        book.add_manual("localhost", second.addresses.peer.port)
+        await first.until(lambda: any(entry.last_success_ms for entry in book.entries()))
+        opener, other = sorted((first.node, second.node), key=lambda node: node.status().node_key)
+
+        def ends():
+            return [[(peer.node_key, peer.inbound) for peer in node.peers()] for node in (opener, other)]
+
+        # Each end changes over when its own handshake is done, so for a moment they hold different connections.
+        one_connection = [[(other.status().node_key, False)], [(opener.status().node_key, True)]]
+        await first.until(lambda: ends() == one_connection)
 
 
 async def test_nodes_of_two_miners_end_on_one_chain(tmp_path: Path) -> None:
