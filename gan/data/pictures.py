@@ -15,8 +15,9 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 from PIL.JpegImagePlugin import get_sampling
+from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
 
-from ...consensus.picture import PictureUnreadable, find_turn, open_picture, to_rgb
+from ...consensus.picture import ORIENTATION, TURNS, PictureUnreadable, find_turn, open_picture, to_rgb
 from ..errors import DatasetError
 
 if TYPE_CHECKING:
@@ -34,13 +35,16 @@ MAX_DECODER_BYTES: Final = 512 * 2**20
 PIXEL_BYTES: Final = 4
 """What Pillow takes for a pixel."""
 
-DECODER_PIXEL_BYTES: Final = MappingProxyType({"WEBP": 16, "AVIF": 10, "HEIF": 10})
+DECODER_PIXEL_BYTES: Final = MappingProxyType({"WEBP": 17, "AVIF": 10, "HEIF": 10})
 """The same with the decoder's own memory, measured at 100 megapixels, where that is more."""
 
 COEFFICIENT_BYTES: Final = MappingProxyType({0: 6, 1: 4, 2: 3})
 """What a progressive JPEG keeps for a pixel until the file is read to its end, by Pillow's number of its sampling."""
 
 MOST_COEFFICIENT_BYTES: Final = 8
+
+SHRUNK_COPIES: Final = 3
+"""That lie beside the decoded picture: in colour, upright, and cut to its square."""
 
 LONG_SAMPLES: Final = frozenset({"I", "F"})
 """Pillow's names for grey of 32 bits: whole numbers, and floating point."""
@@ -139,13 +143,30 @@ def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
     needed = pixels * DECODER_PIXEL_BYTES.get(picture.format or "", PIXEL_BYTES) // drafted**2
     if "progressive" in picture.info:
         needed += pixels * COEFFICIENT_BYTES.get(get_sampling(picture), MOST_COEFFICIENT_BYTES)
+    if isinstance(picture, TiffImageFile):
+        needed += _tiff_bytes(picture)
+    shrunk = pixels // _shrink_factor(picture.size) ** 2
+    needed = max(needed, PIXEL_BYTES * (pixels // drafted**2 + SHRUNK_COPIES * shrunk))
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
             f"{name} is too large",
             expected=f"a picture that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
             got=f"{picture.width}x{picture.height} pixels, which take {needed >> 20} MiB",
-            hint="save it smaller",
+            hint="save it smaller, or as a JPEG that is not progressive",
         )
+
+
+def _tiff_bytes(picture: TiffImageFile) -> int:
+    """What a TIFF takes beside its pixels: Pillow turns all of it, and unpacks a whole strip or tile at once."""
+    pixels = picture.width * picture.height
+    turned = pixels * PIXEL_BYTES if picture.getexif().get(ORIENTATION) in TURNS else 0
+    if picture.info["compression"] == "raw":
+        return turned
+    tags = picture.tag_v2
+    width, rows = tags.get(TILEWIDTH, tags[IMAGEWIDTH]), tags.get(TILELENGTH, tags.get(ROWSPERSTRIP))
+    piece = min(width * rows, pixels) if isinstance(width, int) and isinstance(rows, int) else pixels
+    samples = 1 if len(picture.getbands()) == 1 else PIXEL_BYTES
+    return turned + piece * samples * int(tags.get(BITSPERSAMPLE, (1,))[0]) // 8
 
 
 def _square(image: Image.Image) -> Image.Image:

@@ -87,10 +87,22 @@ def test_100_megapixels_stay_within_their_memory(mode, coding, mebibytes, tmp_pa
     assert int(told.split()[-1]) < mebibytes
 
 
+@pytest.mark.parametrize(
+    "options", [{"tiffinfo": {0x0112: 6}}, {"strip_size": 2**30}], ids=["turned", "one strip"]
+)
+def test_a_tiff_that_is_in_memory_twice_counts_twice(options, monkeypatch):
+    monkeypatch.setattr(pictures, "MAX_SOURCE_PIXELS", 256 * 256)
+    monkeypatch.setattr(pictures, "MAX_DECODER_BYTES", 5 * 2**20)
+    picture = Image.new("RGB", (1_024, 1_024), "teal")
+    assert (decode_image("a", saved(picture, "TIFF", compression="tiff_lzw"), 16) == (0, 128, 128)).all()
+    with pytest.raises(DatasetError, match=r"b is too large.*which take 8 MiB"):
+        decode_image("b", saved(picture, "TIFF", compression="tiff_lzw", **options), 16)
+
+
 def test_what_would_take_too_much_memory_is_refused_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pictures, "MAX_DECODER_BYTES", 2**20)
     data = saved(Image.new("RGB", (1_000, 600)), "PNG")
     with pytest.raises(
-        DatasetError, match=r"a is too large.*1000x600 pixels, which take 2 MiB; save it smaller"
+        DatasetError, match=r"a is too large.*1000x600 pixels, which take 9 MiB; save it smaller"
     ):
         decode_image("a", data, 16)
