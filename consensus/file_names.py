@@ -24,9 +24,6 @@ LITTER_FOLDERS: Final = frozenset(
 )
 """Folders that systems make, lower-case: resource forks, deleted files, thumbnails."""
 
-END_RECORD_BYTES: Final = 22 + 65_535 + 20 + 56
-"""Last bytes of a zip archive in which its end record lies, with the longest comment and the 64-bit records."""
-
 UTF_8_NAME: Final = 0x800
 """Flag of a member whose name is UTF-8; other names are in the code page of whoever packed them."""
 
@@ -59,21 +56,6 @@ def same_name(path: str) -> str:
     """Return what is equal for two spellings of one path: composed or not, either slash, any letters."""
     plain = unicodedata.normalize("NFC", path).replace("\\", "/").casefold()
     return "/".join(part.strip() for part in plain.split("/") if part not in {"", "."})
-
-
-def count_members(end: bytes) -> int:
-    """Return how many members a zip archive says it has, from its last `END_RECORD_BYTES`; 0 when it is none.
-
-    It is read before the archive is opened, since opening lists every member.
-    """
-    at = end.rfind(b"PK\x05\x06")
-    if at < 0 or len(end) < at + 22:
-        return 0
-    (count,) = struct.unpack_from("<H", end, at + 10)
-    long = end.rfind(b"PK\x06\x06", 0, at) if count == 0xFFFF else -1
-    if long >= 0 and len(end) >= long + 40:
-        (count,) = struct.unpack_from("<Q", end, long + 32)
-    return int(count)
 
 
 def member_paths(members: Iterable[ZipInfo]) -> list[str]:

@@ -166,7 +166,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
     "cli.header_chain": ("node.client.api", "node.client.header_chain"),
     "cli.producer": ("cli.train", "cli.generate", "cli.cluster", "cli.produce", "cli.privacy_report"),
     "cli.role_proof": ("cli.printed.role_proof", "node.client.role_proof"),
-    "node.batch_source": ("node.client.batch.source", "node.client.batch.opened"),
+    "node.batch_source": ("node.client.batch.source", "node.client.batch.opened", "consensus.archive"),
 }
 """Old path of a module whose names are in several modules now."""
 

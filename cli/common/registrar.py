@@ -6,18 +6,16 @@ makes the batch and speaks to the node, so a picture is read, signed and handed 
 
 from __future__ import annotations
 
-import zipfile
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.file_names import END_RECORD_BYTES, count_members
+from ...consensus.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
 from ...node.api.limits import RETRY_AFTER_SECONDS
 from ...node.api.problems import RULE_STATUS, ApiProblem
 from ...node.client.asynchronous import AsyncNodeClient
 from ...node.client.batch.opened import ARCHIVE_STARTS
-from ...node.client.batch.source import ARCHIVE_SUFFIX, UNPACK_ERRORS
 from ...node.client.errors import ClientError, UsageError
 from ...node.client.http import NodeRefused
 from ...node.client.threads import in_thread
@@ -55,16 +53,14 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
 
 def _keep(content: bytes, file: Path) -> None:
     """Write an archive to a file, unless it holds more than one request may bring."""
-    if count_members(content[-END_RECORD_BYTES:]) > FILES_MAX:
-        raise UsageError("archive", expected=f"at most {FILES_MAX} files", got="more")
     try:
-        with zipfile.ZipFile(BytesIO(content)) as archive:
-            members = archive.infolist()
-    except UNPACK_ERRORS as error:
-        raise UsageError("archive", expected="a zip archive", got=str(error)) from error
-    if any(member.filename.lower().endswith(ARCHIVE_SUFFIX) for member in members):
+        with open_zip(BytesIO(content), max_members=FILES_MAX) as archive:
+            members = list_members(archive)
+    except ArchiveUnreadable as error:
+        raise UsageError("archive", expected=error.expected, got=error.got) from error
+    if any(is_archive_name(path) for path, _ in members):
         raise UsageError("archive", expected="images", got="an archive in it")
-    if sum(member.file_size for member in members) > UNPACKED_BYTES_MAX:
+    if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
         raise UsageError("archive", expected=f"at most {UNPACKED_BYTES_MAX} bytes unpacked", got="more")
     file.write_bytes(content)
 

@@ -13,10 +13,11 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
+from ...consensus.archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
 from ...consensus.picture import SUFFIXES
 from ..errors import DatasetError
 from .census import Census
-from .files import ARCHIVE_SUFFIX, MAX_ENTRY_BYTES, MAX_NESTED_BYTES, MAX_NESTING, list_files
+from .files import MAX_ENTRY_BYTES, list_files
 from .intake import MAX_IMAGES, Intake, Progress
 from .people import CELEBA_IDENTITIES, LABELS_NAME, People
 from .pictures import MAX_SOURCE_PIXELS, RESIZER, Pixels, decode_image

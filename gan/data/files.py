@@ -5,10 +5,9 @@ Owns their order, their names and the limits on them. It reads a file when it is
 
 from __future__ import annotations
 
-import lzma
 import os
+import shutil
 import zipfile
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
@@ -17,33 +16,25 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
-from ...consensus.file_names import END_RECORD_BYTES, count_members, is_litter, member_paths
+from ...consensus.archive import (
+    MAX_NESTED_BYTES,
+    MAX_NESTING,
+    NESTED_MEMORY_BYTES,
+    ArchiveUnreadable,
+    is_archive_name,
+    list_members,
+    open_member,
+    open_zip,
+)
+from ...consensus.file_names import is_litter
 from ..errors import DatasetError
 from .census import LINKED, SPECIAL, SYSTEM, Census
 
-ARCHIVE_SUFFIX: Final = ".zip"
 MAX_FILES: Final = 2**21
 """Files of a folder or an archive."""
 
-MAX_NESTING: Final = 3
 MAX_ENTRY_BYTES: Final = 128 * 2**20
 """Of a picture."""
-
-MAX_NESTED_BYTES: Final = 4 * 2**30
-MEMORY_BYTES: Final = 64 * 2**20
-"""Of an archive in an archive that are kept in memory; a larger one goes through a file that has no name."""
-
-UNPACK_ERRORS: Final = (
-    zipfile.BadZipFile,
-    zlib.error,
-    lzma.LZMAError,
-    OSError,  # of bzip2
-    EOFError,
-    NotImplementedError,
-    RuntimeError,
-    ValueError,
-)
-"""What the standard library raises for an archive that is damaged, encrypted or packed in an unknown way."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,7 +93,7 @@ def _folder_files(root: Path, census: Census) -> Iterator[File]:
         file = root.joinpath(*parts)
         name = "/".join(parts)
         path = _readable(name)
-        if file.suffix.lower() == ARCHIVE_SUFFIX:
+        if is_archive_name(name):
             with file.open("rb") as opened:
                 yield from _archive_files(opened, path, f"{name}/", 1, census)
         else:
@@ -159,9 +150,7 @@ def _readable(name: str) -> str:
 
 def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: Census) -> Iterator[File]:
     with open_archive(file, what) as archive:
-        members = archive.infolist()
-        listed = sorted(zip(members, member_paths(members), strict=True), key=lambda pair: pair[0].filename)
-        for member, path in listed:
+        for path, member in list_members(archive):
             shown = f"{what}/{path}" if prefix else path
             if path.endswith("/"):
                 continue
@@ -175,7 +164,7 @@ def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: 
                 size_bytes=member.file_size,
                 open=partial(_open_member, archive, member, shown),
             )
-            if not path.lower().endswith(ARCHIVE_SUFFIX):
+            if not is_archive_name(path):
                 yield found
             elif depth >= MAX_NESTING:
                 raise DatasetError("archives nested too deeply", expected=f"at most {MAX_NESTING}", got=shown)
@@ -186,17 +175,14 @@ def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: 
 
 @contextmanager
 def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
-    """Open an archive unless it says that it has too many members: listing them would take long."""
-    size = file.seek(0, os.SEEK_END)
-    file.seek(max(0, size - END_RECORD_BYTES))
-    _check_count(what, count_members(file.read()))
-    with _unpacking(what), zipfile.ZipFile(file) as archive:
+    """Open an archive, which errors call `what`."""
+    with _unpacking(what), open_zip(file, max_members=MAX_FILES) as archive:
         yield archive
 
 
 @contextmanager
 def _open_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo, what: str) -> Iterator[IO[bytes]]:
-    with _unpacking(what), archive.open(member) as file:
+    with _unpacking(what), open_member(archive, member) as file:
         yield file
 
 
@@ -205,11 +191,15 @@ def _unpacking(what: str) -> Iterator[None]:
     """Name the archive or member at which unpacking fails."""
     try:
         yield
-    except UNPACK_ERRORS as error:
+    except ArchiveUnreadable as error:
+        if error.code == "archive-size":
+            raise DatasetError(
+                f"{what} has too many files", expected=f"at most {MAX_FILES}", got=error.got
+            ) from error
         raise DatasetError(
             f"{what} is damaged or cannot be unpacked",
             expected="a whole, unencrypted zip archive",
-            got=str(error),
+            got=error.got,
             hint="pack it again, or unpack it and name the folder",
         ) from error
 
@@ -221,10 +211,9 @@ def _spooled(found: File) -> Iterator[IO[bytes]]:
         raise DatasetError(
             f"{found.path} is too large", expected=f"{MAX_NESTED_BYTES} bytes", got=str(found.size_bytes)
         )
-    with SpooledTemporaryFile(MEMORY_BYTES) as copy:
+    with SpooledTemporaryFile(NESTED_MEMORY_BYTES) as copy:
         with found.open() as file:
-            while piece := file.read(2**20):
-                copy.write(piece)
+            shutil.copyfileobj(file, copy)
         yield copy
 
 

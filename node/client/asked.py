@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias
 
+from ...consensus.archive import is_archive_name
 from .audited_image import read_image_file
 from .errors import UsageError
 from .hashes import HASH_DIGITS, parse_hash
@@ -19,7 +20,6 @@ from .hashes import HASH_DIGITS, parse_hash
 if TYPE_CHECKING:
     from .batch.source import Source
 
-ARCHIVE_SUFFIX: Final = ".zip"
 OTHER_SUFFIXES: Final = frozenset({".gif"})
 """Of pictures that cannot be registered, but may be altered copies of some that are."""
 
@@ -60,7 +60,7 @@ def each_asked(given: Path | Iterable[Given]) -> Iterator[Asked]:
 
 def holds_many(path: Path) -> bool:
     """Tell whether a path leads to a folder or a zip archive."""
-    return path.is_dir() or (path.suffix.lower() == ARCHIVE_SUFFIX and path.is_file())
+    return path.is_dir() or (is_archive_name(path.name) and path.is_file())
 
 
 def read_digest(text: str) -> bytes:

@@ -5,17 +5,18 @@ Owns the decision what a path is, and the opening of archives in archives.
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
+from ....consensus.archive import MAX_NESTED_BYTES, MAX_NESTING, NESTED_MEMORY_BYTES, is_archive_name
 from ....consensus.image import MAX_FILE_BYTES
 from ....consensus.picture import describe_bytes, format_of
 from .listed import ListedImages
 from .source import (
-    ARCHIVE_SUFFIX,
     HEAD_BYTES,
     BatchRejected,
     FolderSource,
@@ -25,14 +26,6 @@ from .source import (
     open_archive,
 )
 
-NESTING_MAX: Final = 3
-"""Archives in archives."""
-
-NESTED_BYTES_MAX: Final = 2**32
-MEMORY_BYTES: Final = 2**26
-"""Of an archive in an archive that are kept in memory; a larger one goes through a file without a name."""
-
-PIECE_BYTES: Final = 2**20
 ARCHIVE_STARTS: Final = (b"PK\x03\x04", b"PK\x05\x06")
 """First bytes of a zip archive, and of an empty one."""
 
@@ -68,12 +61,12 @@ def _with_archives(
     """Return a source with the archives in it opened, which `stack` closes; the source itself when it has none."""
     archives: dict[str, Source | BatchRejected] = {}
     for name in source.names:
-        if not name.lower().endswith(ARCHIVE_SUFFIX):
+        if not is_archive_name(name):
             continue
         what = Path(source.describe(name))
-        if depth == NESTING_MAX:
+        if depth == MAX_NESTING:
             raise BatchRejected(
-                str(what), expected=f"at most {NESTING_MAX} archives in each other", got="more"
+                str(what), expected=f"at most {MAX_NESTING} archives in each other", got="more"
             )
         try:
             inner = stack.enter_context(open_archive(what, _searchable(source, name, stack)))
@@ -90,12 +83,11 @@ def _searchable(source: FolderSource | ZipSource, name: str, stack: ExitStack) -
     """Open an archive where it can be searched: a file as it is, a packed one as a copy."""
     if isinstance(source, FolderSource):
         return stack.enter_context(source.open(name))
-    if source.size_of(name) > NESTED_BYTES_MAX:
-        raise BatchRejected(source.describe(name), expected=f"at most {NESTED_BYTES_MAX} bytes", got="more")
-    copy = stack.enter_context(SpooledTemporaryFile(MEMORY_BYTES))  # noqa: SIM115 - the stack closes it
+    if source.size_of(name) > MAX_NESTED_BYTES:
+        raise BatchRejected(source.describe(name), expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
+    copy = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115 - the stack closes it
     with source.open(name) as file:
-        while piece := file.read(PIECE_BYTES):
-            copy.write(piece)
+        shutil.copyfileobj(file, copy)
     return copy
 
 

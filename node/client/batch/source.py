@@ -9,23 +9,14 @@ from __future__ import annotations
 import os
 import re
 import stat
-import struct
 import zipfile
-import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, BinaryIO, Final, Protocol
 
-from ....consensus.file_names import (
-    END_RECORD_BYTES,
-    LITTER_FOLDERS,
-    LITTER_NAMES,
-    count_members,
-    is_litter,
-    litter_of,
-    member_paths,
-)
+from ....consensus.archive import ArchiveUnreadable, list_members, open_member, open_zip
+from ....consensus.file_names import LITTER_FOLDERS, LITTER_NAMES, is_litter, litter_of
 from ....consensus.image import MAX_FILE_BYTES
 from ..errors import UsageError
 from .bounded_files import read_file
@@ -39,7 +30,6 @@ GOT_CHARACTERS_MAX: Final = 300
 NAME_SHOWN_MAX: Final = 300
 """Characters of a member's name in an error; an archive may say 65,535."""
 
-ARCHIVE_SUFFIX: Final = ".zip"
 HEAD_BYTES: Final = 64
 """Of a file, by which its format is known."""
 
@@ -48,12 +38,6 @@ IGNORED_FOLDERS: Final = LITTER_FOLDERS
 
 METHODS: Final = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})
 """Ways of packing that are taken. LZMA would reserve whatever size of dictionary, up to 4 GiB, a member claims."""
-
-UNPACK_ERRORS: Final = (
-    *(zipfile.BadZipFile, zlib.error, struct.error),
-    *(EOFError, OSError, ValueError, NotImplementedError),
-)
-"""What the standard library raises for an archive or member that is damaged."""
 
 _ENCRYPTED: Final = 0x1
 _LEADS_OUT: Final = re.compile(r"^/|^[A-Za-z]:/|(^|/)\.\.(/|$)")
@@ -103,12 +87,10 @@ class Source(Protocol):
 def open_archive(path: Path, file: IO[bytes]) -> Iterator[ZipSource]:
     """Open a zip archive, which errors call `path`; BatchRejected when it is none, or names too many files."""
     size = file.seek(0, os.SEEK_END)
-    file.seek(max(0, size - END_RECORD_BYTES))
-    check_count(path, count_members(file.read()))
     try:
-        archive = zipfile.ZipFile(file)
-    except UNPACK_ERRORS as error:
-        raise BatchRejected(str(path), expected="a zip archive", got=str(error)) from error
+        archive = open_zip(file, max_members=FILES_MAX)
+    except ArchiveUnreadable as error:
+        raise BatchRejected(str(path), expected=error.expected, got=error.got) from error
     with archive:
         yield ZipSource(path, archive, size_bytes=size)
 
@@ -203,8 +185,7 @@ class ZipSource:
         self._archive = archive
         self._members: dict[str, zipfile.ZipInfo] = {}
         litter: set[str] = set()
-        members = archive.infolist()
-        for member, name in zip(members, member_paths(members), strict=True):
+        for name, member in list_members(archive):
             if not name:
                 raise BatchRejected(str(path), expected="members with names", got="one without")
             if is_litter(name.rstrip("/")):
@@ -215,8 +196,7 @@ class ZipSource:
             self._check(member, name)
             self._members[name] = member
             check_count(path, len(self._members))
-        # By the names that the standard library gives them: so release 0.1.0 ordered the records of a batch.
-        self.names = tuple(sorted(self._members, key=lambda name: self._members[name].filename))
+        self.names = tuple(self._members)
         self.litter = tuple(sorted(litter))
 
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
@@ -256,13 +236,13 @@ class ZipSource:
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Unpack a member while it is read; BatchRejected when it is damaged."""
         try:
-            with self._archive.open(self._members[name]) as file:
+            with open_member(self._archive, self._members[name]) as file:
                 yield file
-        except UNPACK_ERRORS as error:
+        except ArchiveUnreadable as error:
             raise BatchRejected(
                 self.describe(name),
-                expected="a member that unpacks",
-                got=str(error) or "damaged data",
+                expected=error.expected,
+                got=error.got,
                 advice="pack the archive again",
             ) from error
 

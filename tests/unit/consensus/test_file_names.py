@@ -1,19 +1,12 @@
 """Names as Windows, macOS and their packers write them."""
 
-import io
 import struct
 import zipfile
 import zlib
 
 import pytest
 
-from facechain.consensus.file_names import (
-    END_RECORD_BYTES,
-    count_members,
-    is_litter,
-    member_paths,
-    same_name,
-)
+from facechain.consensus.file_names import is_litter, member_paths, same_name
 
 
 def members(names: list[bytes], *, extra: bytes = b"") -> list[zipfile.ZipInfo]:
@@ -68,16 +61,3 @@ def test_litter_of_systems_is_known_in_any_letters() -> None:
 def test_spellings_of_one_path_are_the_same() -> None:
     assert same_name("Faces\\Jose\u0301 .PNG") == same_name("./faces/Jos\u00e9 .png")
     assert same_name("a/b.png") != same_name("b.png")
-
-
-def test_the_number_of_members_is_read_without_listing_them() -> None:
-    output = io.BytesIO()
-    with zipfile.ZipFile(output, "w") as archive:
-        for number in range(300):
-            archive.writestr(str(number), b"")
-        archive.comment = b"PK\x06\x06 no record" * 9
-    assert count_members(output.getvalue()[-END_RECORD_BYTES:]) == 300
-    long = b"PK\x06\x06" + bytes(28) + struct.pack("<Q", 3_000_000) + bytes(16)
-    short = b"PK\x05\x06" + bytes(4) + b"\xff" * 12 + bytes(2)
-    assert count_members(bytes(99) + long + bytes(20) + short) == 3_000_000
-    assert count_members(b"no archive") == 0
