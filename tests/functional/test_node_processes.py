@@ -40,6 +40,8 @@ def test_a_node_that_comes_later_catches_up(network: NetworkRecord) -> None:
             following = follower.wait_for(
                 lambda status: status.height > mark, seconds=20, what="a block mined after the catch-up"
             )
+            # A miner announces a block while it stores it.
+            miner.wait_for(lambda status: status.height >= following.height, seconds=20, what="its own block")
             assert miner.block_hash(following.height) == following.tip
 
 

@@ -82,8 +82,8 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
     request = ChainBuilder(genesis).statement(ADMIN, asked)
     knows = {1, 2, 3}
     async with (
-        live_node(tmp_path / "a", genesis, mining=PRODUCER, versions=knows) as miner,
-        live_node(tmp_path / "b", genesis, peers=[miner], versions=knows) as follower,
+        live_node(tmp_path / "b", genesis, versions=knows) as follower,
+        live_node(tmp_path / "a", genesis, mining=PRODUCER, peers=[follower], versions=knows) as miner,
     ):
         assert (await miner.node.submit([request]))[0].queued
         await follower.until(lambda: follower.height >= 8)
@@ -111,8 +111,8 @@ async def test_a_network_goes_over_to_version_2_and_keeps_its_producer(tmp_path:
     builder = ChainBuilder(genesis)
     asked = builder.statement(ADMIN, ProtocolUpgrade(version=2, activation_height=4))
     async with (
-        live_node(tmp_path / "a", genesis, mining=PRODUCER) as miner,
-        live_node(tmp_path / "b", genesis, peers=[miner]) as follower,
+        live_node(tmp_path / "b", genesis) as follower,
+        live_node(tmp_path / "a", genesis, mining=PRODUCER, peers=[follower]) as miner,
     ):
         assert (await miner.node.submit([asked]))[0].queued
         await follower.until(lambda: follower.height >= 5)

@@ -103,6 +103,7 @@ async def test_taking_all_inbound_places_disconnects_no_useful_peer(node: LiveNo
         )
         await useful.send(announcement)
         await node.until(lambda: node.height == 1)
+        await node.until(lambda: any(link.last_block for link in node.node.hub.links.values()))
         for number in range(2 * INBOUND):
             await come(f"stranger {number}")
             await node.until(partial(is_connected, node, f"stranger {number}"))

@@ -17,6 +17,7 @@ from facechain.node.wire.messages import Address
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import LiveNode, live_node
 from support.peer import gone, hear, offer, peer_of
+from support.ports import free_ports
 
 
 @pytest.fixture
@@ -38,7 +39,7 @@ async def scrape(node: LiveNode) -> dict[str, float]:
 async def test_connections_and_addresses_by_kind(tmp_path: Path, genesis: Genesis) -> None:
     async with (
         live_node(tmp_path / "a", genesis) as first,
-        live_node(tmp_path / "b", genesis, peers=[first]) as second,
+        live_node(tmp_path / "b", genesis, peers=[first], max_outbound=0) as second,
         peer_of(second, genesis),
     ):
         await second.until(lambda: len(second.node.hub.links) == 2)
@@ -47,7 +48,7 @@ async def test_connections_and_addresses_by_kind(tmp_path: Path, genesis: Genesi
         assert sum(kinds.values()) == 2
         assert kinds['connections{kind="inbound"}'] == kinds['connections{kind="manual"}'] == 1
         book = second.node.peering.book
-        book.add_manual("192.0.2.1", 1, lasting=False)
+        book.add_manual("127.0.0.1", free_ports(1)[0], lasting=False)
         new, tried = book.counts
         found = await scrape(second)
         assert (found['addresses{table="new"}'], found['addresses{table="tried"}']) == (new, tried)

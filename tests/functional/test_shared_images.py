@@ -93,7 +93,7 @@ async def test_images_reach_nodes_that_are_not_connected_to_who_has_them(tmp_pat
         assert await third.node.fetch_image(lost.file_hash) == lost.data
         assert await third.node.fetch_image(secret.file_hash) is None
         assert await poor.node.fetch_image(lost.file_hash) is None
-        assert holds(third, lost)
+        await third.until(lambda: holds(third, lost))
 
         withdrawn = builder.statement(SUBMITTER, Retract(target=told[0].id, record=2, reason="a real person"))
         await first.node.submit_block(builder.mine([withdrawn]))

@@ -328,14 +328,15 @@ def test_partition_kill_restart_heal(root: Path, tmp_path: Path) -> None:
     assert run_testnet("heal", root=root).returncode == 0
     assert run_testnet("restart", "node-2", root=root).returncode == 0
     network = TrialNetwork.open(root)
-    views = network.wait(
-        lambda views: all(view.peers == 2 for view in views) and have_one_tip(views),
+    network.wait(
+        lambda views: (
+            all(view.peers == 2 for view in views)
+            and have_one_tip(views)
+            and views[0].tip[0] > apart[0].tip[0]
+        ),
         seconds=30,
-        what="a ring with one tip",
+        what="a ring with one tip, above the one that the miner had alone",
     )
-    assert views[0].tip is not None
-    assert apart[0].tip is not None
-    assert views[0].tip[0] > apart[0].tip[0]
 
     for arguments, problem in (
         (("partition", "node-1,node-2,node-3"), "at least two groups"),

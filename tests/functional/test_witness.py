@@ -192,7 +192,7 @@ def test_after_a_partition_the_witnesses_of_both_halves_meet_again(genesis: Path
         )
         stack.enter_context(alice.running())
         stack.enter_context(bob.running())
-        common = until_final(nodes[0]).final_height
+        until_final(nodes[0])
         for some, others in ((left, right), (right, left)):
             keep_apart(some, others, method="POST")
 
@@ -201,9 +201,12 @@ def test_after_a_partition_the_witnesses_of_both_halves_meet_again(genesis: Path
             return any(apart.get(vote["height"], vote["hash"]) != vote["hash"] for vote in bob.votes())
 
         wait_until(have_split, seconds=SECONDS, what="a vote on each side")
+        common = max(board(node).final_height for node in nodes)
         for some, others in ((left, right), (right, left)):
             keep_apart(some, others, method="DELETE")
         reached = until_final(nodes[0], common).final_height
+        for node in nodes:
+            until_final(node, reached - 1)
         hashes = {node.block_hash(reached) for node in nodes}
         assert len(hashes) == 1
         for witness in (alice, bob):

@@ -12,12 +12,14 @@ from typing import Any
 import pytest
 
 from facechain.cli.errors import RefusedError
+from facechain.cli.testnet.branches import branches_of
 from facechain.cli.testnet.hosts import Lan, numbers_in_use, only_one_at_work, require
 from facechain.cli.testnet.namespaces import made_hosts
 from facechain.cli.testnet.network import TrialNetwork, have_one_tip
 from facechain.cli.testnet.node_view import NodeView
 from facechain.cli.testnet.process import clean_environment, own_command
 from facechain.cli.testnet.record import NetworkRecord
+from support.deadline import wait_until
 from support.node_processes import error_line, run_command
 
 UP_SECONDS = 280.0
@@ -43,7 +45,7 @@ def number_of(root: Path) -> int:
 
 
 def are_apart(views: tuple[NodeView, ...]) -> bool:
-    """Tell whether the first node is on a branch of its own, and both branches grew."""
+    """Tell whether the first node has a tip of its own, and the others share one."""
     tips = [view.tip for view in views]
     return None not in tips and tips[1] == tips[2] != tips[0]
 
@@ -72,6 +74,7 @@ def test_hosts_are_divided_by_packets_and_come_together_again(root: Path, tmp_pa
 
     network = TrialNetwork.open(root)
     network.wait(are_apart, seconds=30, what="two branches")
+    wait_until(lambda: len(branches_of(network.look())) == 2, seconds=30, what="a block on each side")
     for node in network.nodes:
         assert node.process is not None
         assert "eth0" in Path(f"/proc/{node.process.pid}/net/dev").read_text()
