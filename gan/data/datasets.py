@@ -142,7 +142,7 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
     return FaceSet(
         images=intake.frames(path),
         names=tuple(intake.names),
-        identities=people.name(intake.paths),
+        identities=people.name(intake.paths, intake.copies),
         digest=intake.digest,
         source=path.name,
         census=census,

@@ -18,6 +18,7 @@ from ...consensus.picture import PHOTOGRAPHS, SUFFIXES
 from ..errors import DatasetError
 from .census import COPY, Census
 from .files import File
+from .originals import Originals
 from .pictures import Pixels, decode_image, fit
 
 MAX_IMAGES: Final = 1_000_000
@@ -36,8 +37,8 @@ class Intake:
     Args:
         resolution: side of the frames; None keeps the sizes, which must then be one and the same.
         census: counts what is taken and left out.
-        once_anywhere: whether the same bytes are one picture wherever they lie. Otherwise a copy has the same path,
-            too, such as in an archive beside its unpacked folder.
+        once_anywhere: whether a picture is one wherever and in whatever file it lies. Otherwise a copy has the same
+            bytes and the same path, such as in an archive beside its unpacked folder.
         finish: what is made of each decoded picture.
         progress: told how many pictures were taken.
     """
@@ -60,11 +61,16 @@ class Intake:
         self._problems: list[tuple[str, str]] = []
         """Path and reason: an error would keep the file's bytes alive."""
         self._places: dict[bytes, list[tuple[str, Side]]] = defaultdict(list)
+        self._originals = Originals()
+        self._numbers: dict[bytes, int] = {}
+        """Of the picture in each file, by the file's hash."""
         self._digest = hashlib.sha256()
         self._former = hashlib.sha256()
         self.names: list[str] = []
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
+        self.copies: list[tuple[str, int]] = []
+        """Path of each copy and number of its picture, where a picture counts once anywhere."""
 
     @property
     def digest(self) -> str:
@@ -104,11 +110,23 @@ class Intake:
         is_copy = any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places)
         self._places[content].append((own, side))
         if is_copy:
-            self._census.leave(COPY)
+            self._leave_copy(file, content)
             return
-        self._add(file.name, file.path, self._finish(decode_image(file.path, data, self._resolution)))
+        frame = self._finish(decode_image(file.path, data, self._resolution))
+        self._check_fits(file.path, frame)
+        if self._once_anywhere:
+            self._numbers[content] = self._originals.place(file.path, frame)
+            if self._numbers[content] < len(self._frames):
+                self._leave_copy(file, content)
+                return
+        self._add(file.name, file.path, frame)
         self._digest.update(line)
         self.file_hashes.append(content)
+
+    def _leave_copy(self, file: File, content: bytes) -> None:
+        self._census.leave(COPY)
+        if content in self._numbers:
+            self.copies.append((file.path, self._numbers[content]))
 
     def _seen_at(self, content: bytes, side: Side) -> Iterator[str]:
         return (place for place, other in self._places[content] if None in {side, other} or side == other)
@@ -121,12 +139,14 @@ class Intake:
             return False
         self._places[content].append((table.name, side))
         name = f"{table.name}/{number:06d}"
-        self._add(name, name, self._finish(fit(Image.fromarray(frame), self._resolution)))
+        fitted = self._finish(fit(Image.fromarray(frame), self._resolution))
+        self._check_fits(name, fitted)
+        self._add(name, name, fitted)
         self._digest.update(f"{len(name)}:{name}".encode(errors="surrogateescape") + content)
         self.file_hashes.append(content)
         return True
 
-    def _add(self, name: str, path: str, frame: Pixels) -> None:
+    def _check_fits(self, path: str, frame: Pixels) -> None:
         if len(self._frames) >= MAX_IMAGES:
             raise DatasetError("too many images", expected=f"at most {MAX_IMAGES}", got="more")
         if self._frames and frame.shape != self._frames[0].shape:
@@ -135,6 +155,8 @@ class Intake:
                 expected=str(self._frames[0].shape[:2]),
                 got=str(frame.shape[:2]),
             )
+
+    def _add(self, name: str, path: str, frame: Pixels) -> None:
         self._frames.append(frame)
         self.names.append(name)
         self.paths.append(path)

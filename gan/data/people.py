@@ -34,6 +34,9 @@ NO_PERSON: Final = re.compile(
 )
 """Names of folders that sort pictures by something else than people."""
 
+NAME_ENDS: Final = " _.-"
+"""What stands between a name and the rest of what a file or folder is called."""
+
 MOST_OF_A_PERSON: Final = 500
 """Pictures of a folder on average, up to which files that are numbered anew in each folder show people."""
 
@@ -69,22 +72,23 @@ class People:
         self._census.tables += 1
         return True
 
-    def name(self, paths: Sequence[str]) -> tuple[str, ...]:
-        """Who is in each picture, "" where nothing tells; remarks what a person should know about it."""
-        told = dict(self._celeba)
-        for table in self._tables:
-            told.update(table.paths())
-        found = [told.get(path) or told.get(path.rpartition("/")[2]) or None for path in paths]
-        for table in (Rows(folder="", values=self._celeba), *self._tables):
-            if None in found:
-                fill_gaps(table, paths, found)
-        spellings: dict[str, str] = {}
-        named = [spellings.setdefault(_person(who), who) if who else "" for who in found]
-        if not self._tables and not self._celeba:
-            named = _by_folder(paths)
-            if any(named):
+    def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
+        """Who is in each picture, "" where nothing tells; remarks what a person should know about it.
+
+        What is known of one of the `copies` (path, number of its picture) holds for the picture.
+        """
+        has_tables = bool(self._tables or self._celeba)
+        every = [*paths, *(path for path, _ in copies)]
+        found = self._by_tables(every) if has_tables else _by_names_of_files(every)
+        named = found[: len(paths)]
+        for (_, number), who in zip(copies, found[len(paths) :], strict=True):
+            named[number] = named[number] or who
+        if not has_tables:
+            if len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named):
+                named = _by_numbering(paths)
+            if people := set(named) - {""}:
                 self._census.remarks.append(
-                    f"{len(set(named)):,} people, one for each folder ({LABELS_NAME} would decide otherwise)"
+                    f"{len(people):,} people, one for each folder ({LABELS_NAME} would decide otherwise)"
                 )
         missing = named.count("")
         if missing:
@@ -99,28 +103,51 @@ class People:
             )
         return tuple(named)
 
+    def _by_tables(self, paths: Sequence[str]) -> list[str]:
+        told = dict(self._celeba)
+        for table in self._tables:
+            told.update(table.paths())
+        found = [told.get(path) or told.get(path.rpartition("/")[2]) or None for path in paths]
+        for table in (Rows(folder="", values=self._celeba), *self._tables):
+            if None in found:
+                fill_gaps(table, paths, found)
+        spellings: dict[str, str] = {}
+        return [spellings.setdefault(_person(who), who) if who else "" for who in found]
+
 
 def _person(name: str) -> str:
     """What is equal for two spellings of one name, so that nobody is on both sides of a split."""
     return " ".join(unicodedata.normalize("NFKC", name).casefold().split())
 
 
-def _by_folder(paths: Sequence[str]) -> list[str]:
-    """The folder of each picture, if the folders are people; else "" for all.
+def _by_names_of_files(paths: Sequence[str]) -> list[str]:
+    """The folder of each picture where files begin with the name of their folder, as in LFW; else ""."""
+    places = [(place.parent.name, place.name) for place in map(PurePosixPath, paths)]
+    people = {who for who, file in places if file.startswith(tuple(who + sign for sign in NAME_ENDS))}
+    return [who if who in people and not NO_PERSON.fullmatch(who) else "" for who, _ in places]
 
-    Either each file begins with the name of its folder (LFW), or files are numbered anew in each folder.
+
+def _by_numbering(paths: Sequence[str]) -> list[str]:
+    """The folder of each picture, if files are numbered anew in each folder; else "" for all.
+
+    Where the folders above differ too, either may be the people (`Ann/summer`, `aligned/Ann`), so neither is.
     """
-    folders = [PurePosixPath(path).parent.name for path in paths]
-    files = [path.rpartition("/")[2] for path in paths]
-    people = set(folders)
+    places = [PurePosixPath(path) for path in paths]
+    people = {place.parent.name for place in places}
+    above = {
+        tuple(filter(_may_be_person, folder.parent.parts)) for folder in {place.parent for place in places}
+    }
     nobody = [""] * len(paths)
-    if len(people) < 2 or any(not name or NO_PERSON.fullmatch(name) for name in people):
+    if len(people) < 2 or len(above) > 1 or any(not name or NO_PERSON.fullmatch(name) for name in people):
         return nobody
-    if all(re.match(rf"{re.escape(who)}[ _.-]", file) for who, file in zip(folders, files, strict=True)):
-        return folders
     where: dict[str, set[str]] = defaultdict(set)
-    for who, file in zip(folders, files, strict=True):
-        where[file].add(who)
+    for place in places:
+        where[place.name].add(place.parent.name)
     repeated = {who for owners in where.values() if len(owners) > 1 for who in owners}
     is_numbered_anew = 2 * len(repeated) > len(people) and len(paths) <= MOST_OF_A_PERSON * len(people)
-    return folders if is_numbered_anew else nobody
+    return [place.parent.name for place in places] if is_numbered_anew else nobody
+
+
+def _may_be_person(folder: str) -> bool:
+    """False for what parts of a data set are called, such as `vggface2_train`."""
+    return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))

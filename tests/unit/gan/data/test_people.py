@@ -137,3 +137,37 @@ def test_the_same_person_is_on_one_side_however_the_table_was_written(tmp_path: 
     assert len(set(training.identities) | set(held_out.identities)) == 20
     assert not set(training.identities) & set(held_out.identities)
     assert len(held_out) > 0
+
+
+@pytest.mark.parametrize("copy", ["a/Bo_1 - Copy.png", "Best/holiday.png"])
+@pytest.mark.parametrize("has_table", [True, False])
+def test_a_copy_that_comes_first_keeps_the_person(copy, has_table, tmp_path):
+    files = pictures("lfw/Ann/Ann_1.png", "lfw/Bo/Bo_1.png")
+    files[copy] = files["lfw/Bo/Bo_1.png"]
+    if has_table:
+        files["labels.csv"] = "file,identity\nlfw/Ann/Ann_1.png,Ann\nlfw/Bo/Bo_1.png,Bo\n"
+    assert people(opened(tmp_path, files)) == {copy: "Bo", "lfw/Ann/Ann_1.png": "Ann"}
+
+
+def test_a_backup_of_a_folder_makes_no_two_people(tmp_path):
+    files = pictures("backup/1.png", "backup/2.png", "originals/3.png")
+    files["originals/1.png"] = files["backup/1.png"]
+    assert opened(tmp_path, files).identities == ("", "", "")
+
+
+def test_a_stray_picture_costs_nobody_else_their_name(tmp_path):
+    faces = opened(tmp_path, pictures("Ann/Ann_1.png", "Ann/scan.png", "Bo/Bo_1.png", "cover.png"))
+    assert faces.identities == ("Ann", "Ann", "Bo", "")
+    assert faces.census.remarks[0].startswith("2 people")
+    assert faces.census.remarks[1].startswith("1 of 4 pictures name nobody")
+
+
+def test_folders_below_a_person_are_not_taken_for_people(tmp_path):
+    faces = opened(tmp_path, pictures("Ann/summer/1.png", "Ann/winter/1.png", "Bo/summer/1.png"))
+    assert faces.identities == ("", "", "")
+    assert faces.census.remarks[0].startswith("nobody is named")
+
+
+def test_people_are_found_below_the_parts_of_a_data_set(tmp_path):
+    faces = opened(tmp_path, pictures("vgg/vgg_test/n01/1.png", "vgg/vgg_train/n02/1.png"))
+    assert faces.identities == ("n01", "n02")
