@@ -107,6 +107,13 @@ def submit(
     """
     if resume == (batch is not None):
         raise UsageError("submit", expected="--batch PATH or --resume", got="both" if resume else "neither")
+    if resume and dry_run:
+        raise UsageError(
+            "option --dry-run",
+            expected="--batch PATH",
+            got="--resume",
+            advice="facechain outbox list shows what is kept",
+        )
     if batch is None:
         _resume_all(target, wait=wait, key=key, as_json=as_json)
         return

@@ -325,6 +325,7 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
         (submit(tmp_path / "cut"), "a.png: expected a complete image"),
         (submit(tmp_path / "missing"), "a folder, a zip archive or an image, got nothing there"),
         (["submit"], "--batch PATH or --resume"),
+        (["submit", "--resume", "--dry-run"], "--dry-run: expected --batch PATH, got --resume"),
         (["submit", "--batch", str(tmp_path), "--resume"], "--batch PATH or --resume"),
         (["submit", "--batch", str(tmp_path)], "the name of a ledger key"),
     ):
