@@ -112,7 +112,6 @@ SUFFIXES: Final = frozenset(suffix for item in PHOTOGRAPHS for suffix in item.su
 _SIGNATURES: Final = (
     (PNG_SIGNATURE, PNG),
     (b"\xff\xd8\xff", JPEG),
-    (b"BM", BMP),
     (b"GIF8", GIF),
     *((start, TIFF) for start in (b"II*\x00", b"MM\x00*", b"II+\x00", b"MM\x00+")),
 )
@@ -123,6 +122,9 @@ def format_of(data: bytes) -> Format | None:
     """Return the format that a file's first bytes (64 are enough) tell, None when it is no picture."""
     if data[:4] == b"RIFF" and data[8:12] == b"WEBP":
         return WEBP
+    # Texts begin with these letters, too; a bitmap has the small size of its second header at byte 14.
+    if data[:2] == b"BM" and data[15:18] == bytes(3):
+        return BMP
     if data[4:8] == b"ftyp":
         size = min(int.from_bytes(data[:4], "big"), BRAND_BYTES)
         brands = {data[start : start + 4] for start in (8, *range(16, size, 4))}

@@ -446,3 +446,11 @@ def test_damaged_captions_and_archives_are_named_together_and_can_be_skipped(tmp
     batch = read_batch(path, skip_damaged=True)
     assert batch.omitted == tuple(f"{path}/{name}" for name in ("caption.txt", "cut.zip", "huge.zip"))
     assert [data for _, data in read_objects(batch)] == [make_png(1)]
+
+
+def test_a_text_that_begins_as_a_bitmap_does_is_no_image(tmp_path: Path) -> None:
+    (tmp_path / "0.txt").write_text("BMW driver, smiling, portrait")
+    (tmp_path / "people.csv").write_text("BMI,age\n")
+    Image.new("RGB", (8, 8)).save(tmp_path / "bitmap", "BMP")
+    batch = read_batch(tmp_path)
+    assert (batch.names, batch.left_out) == (("bitmap",), ("0.txt", "people.csv"))
