@@ -152,6 +152,7 @@ def _batch_root(source: Source) -> Source:
 def _read_plain(
     path: Path, source: Source, on_progress: Progress, *, skip_damaged: bool = False
 ) -> BatchFolder:
+    _check_none_produced(source)
     found = read_images_of(path, source, SIDECARS, on_progress, skip_damaged=skip_damaged)
     images, sizes = found.images, found.sizes
     names = tuple(image.name for image in images)
@@ -184,6 +185,18 @@ def _read_plain(
         damaged=found.damaged,
         litter=source.litter,
     )
+
+
+def _check_none_produced(source: Source) -> None:
+    """Refuse a produced batch among other files: as plain images it would be public, and without its stages."""
+    for name in source.names:
+        if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:
+            raise BatchRejected(
+                source.describe(name).removesuffix(f"/{BATCH_FILE}"),
+                expected="a produced batch by itself",
+                got="one among other files",
+                advice="name that folder with --batch, or its images/ to register them as plain files",
+            )
 
 
 def _stages_beside(source: Source) -> tuple[StageDraft, ...]:

@@ -454,3 +454,14 @@ def test_a_text_that_begins_as_a_bitmap_does_is_no_image(tmp_path: Path) -> None
     Image.new("RGB", (8, 8)).save(tmp_path / "bitmap", "BMP")
     batch = read_batch(tmp_path)
     assert (batch.names, batch.left_out) == (("bitmap",), ("0.txt", "people.csv"))
+
+
+def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path) -> None:
+    folder = tmp_path / "out"
+    folder.mkdir()
+    produce(folder / "monday", public=False)
+    (folder / "README.txt").write_text("mine")
+    for source in (folder, zip_folder(folder, tmp_path / "out.zip")):
+        with pytest.raises(BatchRejected, match="monday: expected a produced batch by itself"):
+            read_batch(source, skip_damaged=True)
+    assert len(read_batch(folder / "monday" / "images").records) == 5
