@@ -82,6 +82,11 @@ class Intake:
         """The digest by release 0.1.0, which counted copies as pictures of their own."""
         return self._former.hexdigest()
 
+    @property
+    def has_problems(self) -> bool:
+        """Whether a picture could not be taken; `frames` names them."""
+        return bool(self._problems)
+
     def take(self, file: File, side: Side = None) -> bool:
         """Take a picture; False for every other file.
 

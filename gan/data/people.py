@@ -9,20 +9,23 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import PurePosixPath
 from typing import Final
 
 from .census import UNUSED_TABLE, Census
 from .files import File
-from .rows import Rows, fill_gaps
-from .tables import Columns, first_line, read_table, read_text
+from .rows import FILE_COLUMNS, Rows, fill_gaps
+from .tables import Columns, Row, first_line, read_table, read_text
 
 LABELS_NAME: Final = "labels.csv"
-NEEDED: Final[Columns] = frozenset({"file", "identity"})
+OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})
+"""The same table as spreadsheets name it, and Windows where it hides endings."""
+
+PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 CELEBA_IDENTITIES: Final = "identity_CelebA.txt"
-_CELEBA: Final = re.compile(r"identity_celeba.*\.txt", re.IGNORECASE)
-_CELEBA_LINE: Final = re.compile(r"(\S+\.\w+)\s+(\d+)")
+_CELEBA: Final = re.compile(r"identity_celeba.*\.(txt|csv)", re.IGNORECASE)
+_CELEBA_LINE: Final = re.compile(r"(\S+\.\w+)[\s,;]+(\d+)")
 MAX_LIST_BYTES: Final = 2**26
 
 NO_PERSON: Final = re.compile(
@@ -56,21 +59,36 @@ class People:
             lines = read_text(file, MAX_LIST_BYTES).splitlines()
             pairs = map(_CELEBA_LINE.fullmatch, map(str.strip, lines))
             self._celeba |= {pair[1]: f"celeba_{pair[2]}" for pair in pairs if pair}
-        elif name.lower() == LABELS_NAME:
-            rows = read_table(file, NEEDED.issubset)
+        elif name.lower() in {LABELS_NAME, *OTHER_LABELS}:
+            rows = read_table(file, _is_header)
             if rows is None:
                 self._census.leave(UNUSED_TABLE)
                 self._census.remarks.append(
                     f"{file.path} names nobody: expected columns file and identity, got {first_line(file)[:80]!r}"
                 )
                 return True
-            said = {row.cells.get("file", ""): row.cells.get("identity", "") for row in rows}
-            named = {picture: who for picture, who in said.items() if who}
-            self._tables.append(Rows(folder=file.path[: -len(name)], values=named))
+            named = self._read(file, rows)
+            rank = 0 if name.lower() in OTHER_LABELS else len(self._tables)  # later tables decide
+            self._tables.insert(rank, Rows(folder=file.path[: -len(name)], values=named))
         else:
             return False
         self._census.tables += 1
         return True
+
+    def _read(self, file: File, rows: Iterable[Row]) -> dict[str, str]:
+        said: dict[str, str] = {}
+        disputed = []
+        for row in rows:
+            picture, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
+            if picture in said and _person(said[picture]) != _person(who):
+                disputed.append(row.line)
+            said[picture] = who
+        if disputed:
+            self._census.remarks.append(
+                f"{file.path} names a picture again with another person in {len(disputed):,} of its rows, "
+                f"first in line {disputed[0]}: the last row counts"
+            )
+        return {picture: who for picture, who in said.items() if who}
 
     def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
         """Who is in each picture, "" where nothing tells; remarks what a person should know about it.
@@ -115,9 +133,14 @@ class People:
         return [spellings.setdefault(_person(who), who) if who else "" for who in found]
 
 
+def _is_header(columns: Columns) -> bool:
+    return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(PERSON_COLUMNS))
+
+
 def _person(name: str) -> str:
     """What is equal for two spellings of one name, so that nobody is on both sides of a split."""
-    return " ".join(unicodedata.normalize("NFKC", name).casefold().split())
+    plain = " ".join(unicodedata.normalize("NFKC", name).casefold().split())
+    return re.sub(r"^(\d+)\.0+$", r"\1", plain)  # pandas writes 7.0 where a column has gaps
 
 
 def _by_names_of_files(paths: Sequence[str]) -> list[str]:

@@ -9,11 +9,14 @@ import re
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 from ...consensus.file_names import same_name
 
 Value = TypeVar("Value", bound=Hashable)
+
+FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
+"""What people call the column that names a picture."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

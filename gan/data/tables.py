@@ -11,7 +11,7 @@ import csv
 import io
 import re
 import unicodedata
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO, Final
 
@@ -57,6 +57,10 @@ class Row:
 
     line: int
     cells: Mapping[str, str]
+
+    def value(self, names: Sequence[str]) -> str:
+        """The cell in the first of these columns that the table has, "" without one."""
+        return next((self.cells[name] for name in names if name in self.cells), "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

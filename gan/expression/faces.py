@@ -16,13 +16,23 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
-from ..data.census import NO_CLASS, UNDECIDED, Census
+from ..data.census import COPY, NO_CLASS, UNDECIDED, Census
 from ..data.files import File, list_files, one_file
 from ..data.intake import Intake, Side
 from ..data.pictures import Pixels
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS
-from .labels import ALIASES, SELECTION, TRAINING, UNKNOWN_USAGE, Label, Labels, class_number, usage_by_folder
+from .labels import (
+    ALIASES,
+    SELECTION,
+    TRAINING,
+    UNKNOWN_USAGE,
+    Label,
+    Labels,
+    class_number,
+    read_votes,
+    usage_by_folder,
+)
 from .pixel_tables import TABLE_SUFFIX, read_faces
 
 __all__ = [
@@ -42,6 +52,8 @@ __all__ = [
 UNLABELLED: Final = -1
 SELECTION_BYTES: Final = 26
 """First bytes of a hash, of 256, that set a training image apart for selection."""
+
+FER_TABLES: Final = ("fer2013.csv", "icml_face_data.csv")
 
 PREPARATION: Final = "central square, pillow-bicubic-antialias, grey by ITU-R 601 luma"
 
@@ -138,6 +150,11 @@ def open_faces(
             continue
         if not need_labels or not labels.take(file):
             census.leave_file(file.path)
+    if labels.votes and not census.pictures and not intake.has_problems:
+        raise DatasetError(
+            f"{path} has FERPlus' votes but no faces",
+            hint=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
+        )
     images = intake.frames(path)
     found = _labels_of(intake, labels, rows) if need_labels else [_NOTHING_SAID] * len(images)
     faces = LabelledFaces(
@@ -150,7 +167,7 @@ def open_faces(
         source=path.name,
         census=census,
     )
-    return _without_undecided(faces) if need_labels else faces
+    return _without_undecided(_without_copies_of_rows(faces, rows)) if need_labels else faces
 
 
 _NOTHING_SAID: Final = Label(number=None, usage=UNKNOWN_USAGE)
@@ -161,10 +178,14 @@ def _side(usage: str) -> Side:
 
 
 def _files(path: Path, census: Census) -> Iterator[File]:
-    """The files of a data set; a table may be one by itself."""
-    if path.is_file() and path.suffix.lower() == TABLE_SUFFIX:
-        return iter((one_file(path),))
-    return list_files(path, census)
+    """The files of a data set; a table may be one by itself, and FERPlus' votes bring the faces beside them."""
+    if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
+        return list_files(path, census)
+    table = one_file(path)
+    if read_votes(table) is None:
+        return iter((table,))
+    beside = [one_file(other) for other in map(path.with_name, FER_TABLES) if other.is_file()]
+    return iter((table, *beside[:1]))
 
 
 def _take_table(
@@ -202,11 +223,26 @@ def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> lis
 
 def _without_undecided(faces: LabelledFaces) -> LabelledFaces:
     """The faces with a class; the others are counted."""
-    decided = faces.labels != UNLABELLED
-    for _ in range(int((~decided).sum())):
+    return _without(faces, faces.labels == UNLABELLED, UNDECIDED)
+
+
+def _without_copies_of_rows(faces: LabelledFaces, rows: Mapping[int, Label]) -> LabelledFaces:
+    """Leave out files that were written from a table beside them, as FERPlus' own script does."""
+    if len(rows) in {0, len(faces)}:
+        return faces
+    pictures = [
+        (image.tobytes(), _side(usage)) for image, usage in zip(faces.images, faces.usages, strict=True)
+    ]
+    in_rows = {pictures[number] for number in rows}
+    copies = [number not in rows and picture in in_rows for number, picture in enumerate(pictures)]
+    return _without(faces, np.array(copies, dtype=np.bool_), COPY)
+
+
+def _without(faces: LabelledFaces, leaving: NDArray[np.bool_], kind: str) -> LabelledFaces:
+    for _ in range(int(leaving.sum())):
         faces.census.pictures -= 1
-        faces.census.leave(UNDECIDED)
-    return faces if decided.all() else faces.subset(decided)
+        faces.census.leave(kind)
+    return faces.subset(~leaving) if leaving.any() else faces
 
 
 def with_selection(faces: LabelledFaces) -> LabelledFaces:

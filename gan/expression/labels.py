@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import Final
@@ -16,7 +16,7 @@ from typing import Final
 from ..data.census import Census
 from ..data.files import File
 from ..data.people import LABELS_NAME
-from ..data.rows import Rows, fill_gaps
+from ..data.rows import FILE_COLUMNS, Rows, fill_gaps
 from ..data.tables import Columns, Row, first_line, read_table
 from ..errors import DatasetError
 from .classes import CLASS_NUMBERS, CLASSES
@@ -44,6 +44,7 @@ USAGES: Final = {
 """What an image is for, by the small letters of the words in tables and of the names of folders."""
 
 CLASS_COLUMNS: Final = ("name", "label", "emotion")
+USAGE_COLUMNS: Final = ("usage", "split", "set", "subset", "partition")
 VOTES: Final = (
     "neutral",
     "happiness",
@@ -85,7 +86,7 @@ def class_number(word: str) -> int | None:
 
 def usage_of(word: str) -> str:
     """What an image is for, in FER2013's words where the word is a known one."""
-    return USAGES.get(_letters(word), word.strip())
+    return _usage_as_a_whole(word) or word.strip()
 
 
 def _letters(word: str) -> str:
@@ -93,15 +94,20 @@ def _letters(word: str) -> str:
     return re.sub(r"[\W_]", "", unicodedata.normalize("NFKC", word)).lower()
 
 
+def _usage_as_a_whole(name: str) -> str:
+    return USAGES.get(re.sub(r"(data|dataset|set|images)?(zip|csv)?$", "", _letters(name)), UNKNOWN_USAGE)
+
+
 def usage_by_name(name: str) -> str:
-    """What a folder, an archive or a table is for by its name, such as `train.csv` or `Test Set`."""
-    word = re.sub(r"(data|dataset|set|images)?(zip|csv)?$", "", _letters(name))
-    return USAGES.get(word, UNKNOWN_USAGE)
+    """What a folder or a file is for by its name, such as `Test Set` or `fer_train.csv`; nothing for `train_test`."""
+    said = set(map(_usage_as_a_whole, re.findall(r"[^\W\d_]+", name))) - {UNKNOWN_USAGE}
+    return _usage_as_a_whole(name) or (said.pop() if len(said) == 1 else UNKNOWN_USAGE)
 
 
 def usage_by_folder(path: str) -> str:
-    """What an image is for by the folders that it lies in, such as Kaggle's `train` and `test`."""
-    known = map(usage_by_name, reversed(PurePosixPath(path).parts[:-1]))
+    """What an image is for by the folders that it lies in, such as Kaggle's `train`, or else by its name."""
+    *folders, name = PurePosixPath(path).parts
+    known = map(usage_by_name, (*reversed(folders), name))
     return next(filter(None, known), UNKNOWN_USAGE)
 
 
@@ -120,7 +126,12 @@ def row_label(file: File, row: Row) -> Label:
             expected=f"one of {', '.join(CLASSES)}",
             got=" and ".join(words),
         )
-    return Label(number=number, usage=usage_of(row.cells.get("usage", UNKNOWN_USAGE)))
+    return Label(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
+
+
+def read_votes(file: File) -> Iterator[Row] | None:
+    """The rows of FERPlus's table; None for every other file."""
+    return read_table(file, _VOTE_COLUMNS.issubset) if file.path.lower().endswith(".csv") else None
 
 
 class Labels:
@@ -136,20 +147,16 @@ class Labels:
         """Read a file if it is a table of labels; False for every other file."""
         name = PurePosixPath(file.path).name
         if name.lower() == LABELS_NAME:
-            rows = read_table(
-                file, lambda columns: "file" in columns and not columns.isdisjoint(CLASS_COLUMNS)
-            )
+            rows = read_table(file, _is_header)
             if rows is None:
                 raise DatasetError(
                     f"{file.path} is no table of expressions",
                     expected="columns file and name or label",
                     got=first_line(file),
                 )
-            values = {row.cells.get("file", ""): row_label(file, row) for row in rows}
+            values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(Rows(folder=file.path[: -len(name)], values=values))
-        elif (
-            name.lower().endswith(".csv") and (votes := read_table(file, _VOTE_COLUMNS.issubset)) is not None
-        ):
+        elif (votes := read_votes(file)) is not None:
             pairs = [(row.cells.get("image name", ""), _elected(file, row)) for row in votes]
             self.votes = [label for _, label in pairs]
             self._tables.append(Rows(folder="", values=dict(pairs)))
@@ -174,9 +181,16 @@ class Labels:
         return [_settle(path, label) for path, label in zip(paths, found, strict=True)]
 
 
+def _is_header(columns: Columns) -> bool:
+    return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(CLASS_COLUMNS))
+
+
 def _settle(path: str, row: Label | None) -> Label:
-    folder = PurePosixPath(path).parent.name
+    parent = PurePosixPath(path).parent
+    folder = parent.name
     by_folder = class_number(folder)
+    if by_folder is None and row is None and usage_by_name(folder):
+        by_folder = class_number(parent.parent.name)
     usage = usage_by_folder(path)
     if row is None:
         if by_folder is None:
@@ -206,4 +220,4 @@ def _elected(file: File, row: Row) -> Label:
     most = max(votes.values())
     names = [name for name, count in votes.items() if count == most]
     number = class_number(names[0]) if len(names) == 1 else None
-    return Label(number=number, usage=usage_of(row.cells.get("usage", UNKNOWN_USAGE)))
+    return Label(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))

@@ -87,9 +87,9 @@ def test_rows_that_disagree_about_a_picture_name_nobody(tmp_path: Path) -> None:
 
 
 def test_a_table_without_identities_is_named(tmp_path: Path) -> None:
-    faces = opened(tmp_path, pictures("1.png") | {"labels.csv": "image;person\n1.png;Ann\n"})
+    faces = opened(tmp_path, pictures("1.png") | {"labels.csv": "image;hair\n1.png;red\n"})
     assert faces.census.left_out == {"tables of other content": 1}
-    assert "expected columns file and identity, got 'image;person'" in faces.census.remarks[0]
+    assert "expected columns file and identity, got 'image;hair'" in faces.census.remarks[0]
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
@@ -171,3 +171,36 @@ def test_folders_below_a_person_are_not_taken_for_people(tmp_path):
 def test_people_are_found_below_the_parts_of_a_data_set(tmp_path):
     faces = opened(tmp_path, pictures("vgg/vgg_test/n01/1.png", "vgg/vgg_train/n02/1.png"))
     assert faces.identities == ("n01", "n02")
+
+
+@pytest.mark.parametrize(
+    "name, text",
+    [
+        ("labels.tsv", "file\tidentity\n1.png\tceleba_7\n"),
+        ("Labels.txt", "file\tidentity\r\n1.png\tceleba_7\r\n".encode("utf-16")),
+        ("labels.csv.csv", "file,identity\n1.png,celeba_7\n"),
+        ("labels.csv", "File Name,Person\n1.png,celeba_7\n"),
+        ("labels.csv", "image,person,file,identity\nx,y,1.png,celeba_7\n"),
+        ("identity_CelebA.csv", "image_id,identity\n1.png,7\n"),
+    ],
+)
+def test_tables_and_columns_under_other_names(name, text, tmp_path):
+    assert opened(tmp_path, pictures("1.png") | {name: text}).identities == ("celeba_7",)
+
+
+def test_labels_csv_decides_over_an_export_beside_it(tmp_path):
+    tables = {"labels.csv": "file,identity\n1.png,Ann\n", "labels.txt": "file,identity\n1.png,Bo\n"}
+    assert opened(tmp_path, pictures("1.png") | tables).identities == ("Ann",)
+
+
+def test_a_number_is_one_person_with_decimals_or_without(tmp_path):
+    table = "file,identity\n0.png,7\n1.png,7.0\n2.png,70\n"
+    faces = opened(tmp_path, pictures("0.png", "1.png", "2.png") | {"labels.csv": table})
+    assert faces.identities == ("7", "7", "70")
+
+
+def test_two_people_for_one_picture_are_told(tmp_path):
+    table = "file,identity\n0.png,Ann\n0.png,ANN\n0.png,Bo\n"
+    faces = opened(tmp_path, pictures("0.png") | {"labels.csv": table})
+    assert faces.identities == ("Bo",)
+    assert "again with another person in 1 of its rows, first in line 4" in faces.census.remarks[0]

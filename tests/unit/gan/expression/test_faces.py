@@ -222,6 +222,7 @@ def test_ferplus_votes_find_the_images_of_its_folders(tmp_path: Path) -> None:
         ("training", "publictest"),
         ("TRAINING", "PublicTest"),
         ("Train", "validation"),
+        ("Training set", "Validation set"),
         ("training.", "Public_Test"),
     ],
 )
@@ -255,7 +256,13 @@ def test_an_archive_beside_its_unpacked_folder_counts_once(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(
-    "training, test", [("train", "test"), ("Training", "Public Test"), ("training_set", "Test-Images")]
+    "training, test",
+    [
+        ("train", "test"),
+        ("Training", "Public Test"),
+        ("training_set", "Test-Images"),
+        ("fer_train (1)", "val2013"),
+    ],
 )
 @pytest.mark.parametrize("form", ["folders", "archives", "tables"])
 def test_names_tell_what_is_for_training_and_a_face_on_both_sides_stays_known(training, test, form, tmp_path):
@@ -271,3 +278,43 @@ def test_names_tell_what_is_for_training_and_a_face_on_both_sides_stays_known(tr
     learned, tested = faces.of_usage("Training"), faces.of_usage("Test", "PublicTest")
     assert len(learned) == 3
     assert tested.copies_of(learned).tolist() == [True, False]
+
+
+@pytest.mark.parametrize(
+    "names, rows",
+    [
+        (["sad/Training_1.png", "sad/PublicTest_2.png"], []),
+        (["sad/train/1.png", "sad/val/2.png"], []),
+        (["train_test/sad/train1.png", "train_test/sad/val1.png"], []),
+        (
+            ["1.png", "2.png"],
+            [["Filename", "Label", "Split"], ["1.png", "4", "train"], ["2.png", "4", "val"]],
+        ),
+    ],
+)
+def test_other_places_that_tell_what_is_for_training(names, rows, tmp_path):
+    files = {name: grey_png(GREY + number) for number, name in enumerate(names)}
+    faces = open_faces(
+        unpacked(files | ({"labels.csv": table(rows)} if rows else {}), tmp_path), resolution=SIDE
+    )
+    assert dict(zip(faces.names, faces.usages, strict=True)) == {names[0]: "Training", names[1]: "PublicTest"}
+    assert faces.class_counts()["sad"] == 2
+
+
+def test_ferplus_votes_bring_the_table_beside_them_or_ask_for_it(tmp_path):
+    votes = unpacked({"fer2013new.csv": VOTES}, tmp_path) / "fer2013new.csv"
+    with pytest.raises(DatasetError, match=r"votes but no faces; put fer2013\.csv into one folder"):
+        open_faces(votes, resolution=SIDE)
+    (tmp_path / "fer2013.csv").write_bytes(table(FER))
+    faces = open_faces(votes, resolution=SIDE)
+    assert [CLASSES[label] for label in faces.labels] == ["neutral", "happy", "angry", "surprise", "sad"]
+
+
+def test_images_that_ferplus_wrote_from_the_table_count_once(tmp_path):
+    files = {"fer2013.csv": table(FER), "fer2013new.csv": VOTES}
+    for number, part in ((1, "Train"), (5, "Valid")):
+        face = np.array(FER[1 + number][2].split(), np.uint8).reshape(SIDE, SIDE)
+        files[f"data/FER2013{part}/fer000000{number}.png"] = grey_png(face)
+    faces = open_faces(unpacked(files, tmp_path), resolution=SIDE)
+    assert faces.usage_counts() == {"PrivateTest": 1, "PublicTest": 2, "Training": 2}
+    assert faces.census.left_out["copies of other pictures"] == 2
