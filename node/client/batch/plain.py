@@ -13,7 +13,7 @@ from pathlib import Path
 from posixpath import splitext
 from typing import Final
 
-from ....consensus.picture import SUFFIXES, format_of
+from ....consensus.picture import GIF, SUFFIXES, format_of
 from .examining import ImageFacts
 from .images import Progress, examine_each
 from .opened import NestedSource
@@ -59,7 +59,9 @@ def read_images_of(
         BatchRejected: there is no image, or some are refused and `skip_damaged` is not set. It names all of them.
     """
     names = [name for name in source.names if name.rpartition("/")[2] not in beside]
-    chosen = [name for name in names if _is_image(source, name)]
+    pictures = [name for name in names if _is_image(source, name)]
+    # Where there are only GIFs, their refusal names the formats that are taken.
+    chosen = [name for name in pictures if not _is_gif(source, name)] or pictures
     others = sorted(set(names) - set(chosen))
     if not chosen:
         got = f"none, only {listed(others)}" if others else "none"
@@ -89,6 +91,14 @@ def _is_image(source: Source, name: str) -> bool:
         return splitext(name)[1].lower() in SUFFIXES or format_of(source.head(name)) is not None
     except BatchRejected:
         return True  # it may be one, and is named among the damaged
+
+
+def _is_gif(source: Source, name: str) -> bool:
+    """Tell whether a file is called a GIF and is one: nothing is wrong with it, but none is ever registered."""
+    try:
+        return name.lower().endswith(tuple(GIF.suffixes)) and format_of(source.head(name)) is GIF
+    except BatchRejected:
+        return False
 
 
 def _size(image: ImageFacts) -> tuple[int, int]:

@@ -465,3 +465,11 @@ def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path
         with pytest.raises(BatchRejected, match="monday: expected a produced batch by itself"):
             read_batch(source, skip_damaged=True)
     assert len(read_batch(folder / "monday" / "images").records) == 5
+
+
+def test_a_gif_beside_the_images_is_left_out(tmp_path: Path) -> None:
+    (tmp_path / "0.png").write_bytes(make_png(1))
+    (tmp_path / "misnamed.gif").write_bytes(make_png(2))
+    Image.new("RGB", (8, 8)).save(tmp_path / "preview.GIF")
+    batch = read_batch(tmp_path)
+    assert (batch.names, batch.left_out) == (("0.png", "misnamed.gif"), ("preview.GIF",))
