@@ -141,19 +141,22 @@ def read_objects(
 
 def _batch_root(source: Source) -> Source:
     """Return the folder that holds batch.json: the root, or the one folder at the root of an archive."""
-    tops = {name.split("/", 1)[0] for name in source.names}
-    if len(tops) == 1:
-        (top,) = tops
-        if f"{top}/{BATCH_FILE}" in source.names:
-            return SubSource(source, f"{top}/")
-    return source
+    top = _top(source)
+    return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
+
+
+def _top(source: Source) -> str:
+    """Return the one folder that holds all files, with its slash, as when a folder was packed; "" without one."""
+    tops = {"".join(name.partition("/")[:2]) for name in source.names}
+    top = tops.pop() if len(tops) == 1 else ""
+    return top if top.endswith("/") else ""
 
 
 def _read_plain(
     path: Path, source: Source, on_progress: Progress, *, skip_damaged: bool = False
 ) -> BatchFolder:
     _check_none_produced(source)
-    found = read_images_of(path, source, SIDECARS, on_progress, skip_damaged=skip_damaged)
+    found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
     images, sizes = found.images, found.sizes
     names = tuple(image.name for image in images)
     stages = _stages_beside(source)
@@ -199,12 +202,20 @@ def _check_none_produced(source: Source) -> None:
             )
 
 
+def _sidecars(source: Source) -> frozenset[str]:
+    """Return the files that count for the batch, or say nothing new; other programs write a manifest.json, too."""
+    top = _top(source)
+    own = [top + name for name in SIDECARS] if top + STAGE_FILE in source.names else []
+    return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
+
+
 def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
     """Return the stage records that a run left beside its images, none when there are none."""
-    if STAGE_FILE not in source.names:
+    name = _top(source) + STAGE_FILE
+    if name not in source.names:
         return ()
-    content = _json(source, STAGE_FILE, STAGES_FORMAT)
-    return read_stage_list(content.get("stages"), source.describe(STAGE_FILE))
+    content = _json(source, name, STAGES_FORMAT)
+    return read_stage_list(content.get("stages"), source.describe(name))
 
 
 def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:

@@ -58,7 +58,7 @@ def read_images_of(
     Raises:
         BatchRejected: there is no image, or some are refused and `skip_damaged` is not set. It names all of them.
     """
-    names = [name for name in source.names if name.rpartition("/")[2] not in beside]
+    names = [name for name in source.names if name not in beside]
     pictures = [name for name in names if _is_image(source, name)]
     # Where there are only GIFs, their refusal names the formats that are taken.
     chosen = [name for name in pictures if not _is_gif(source, name)] or pictures

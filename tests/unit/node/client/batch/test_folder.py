@@ -219,7 +219,9 @@ def test_a_folder_of_the_generate_command_keeps_indices_and_stages(tmp_path: Pat
     write_stages(tmp_path, [StageRecord(label="t", stage_type=StageType.TRAINING, name="m")])
     batch = read_batch(tmp_path)
     assert [record.generator_index for record in batch.records] == [3, 70]
-    assert batch.model == "t"
+    assert (batch.model, batch.left_out) == ("t", ())
+    packed = read_batch(zip_folder(tmp_path, tmp_path / "a.zip", prefix="faces/"))
+    assert (packed.records, packed.stages, packed.left_out) == (batch.records, batch.stages, ())
 
 
 def wide_png() -> bytes:
@@ -473,3 +475,8 @@ def test_a_gif_beside_the_images_is_left_out(tmp_path: Path) -> None:
     Image.new("RGB", (8, 8)).save(tmp_path / "preview.GIF")
     batch = read_batch(tmp_path)
     assert (batch.names, batch.left_out) == (("0.png", "misnamed.gif"), ("preview.GIF",))
+
+
+def test_manifests_and_stages_that_are_not_read_are_named(tmp_path: Path) -> None:
+    files = {"0.png": make_png(1), "manifest.json": b"{}", "old/stage.json": b"{}"}
+    assert read_batch(zipped(tmp_path / "a.zip", files)).left_out == ("manifest.json", "old/stage.json")
