@@ -63,7 +63,7 @@ class ImageStore:
         return f"{self._root}/{text[:2]}/{text}"
 
     def check(self) -> None:
-        """Refuse a bucket that does not exist. Making one is left to its owner: the name may be mistyped.
+        """Refuse a bucket that is out of reach or does not exist. None is made: the name may be mistyped.
 
         Raises:
             StoreError: see above.
@@ -82,6 +82,12 @@ class ImageStore:
             ) from error
         except OSError:
             return  # who may write objects need not be allowed to look at the bucket
+        except Exception as error:  # a bucket's package has errors of its own: no credentials, no connection
+            raise StoreError(
+                "cannot reach the image store",
+                got=f"{self.url}: {error}",
+                hint="check its address and credentials",
+            ) from error
 
     def put(self, data: bytes) -> bytes:
         """Store bytes and return their name; storing the same bytes again changes nothing."""
@@ -98,7 +104,7 @@ class ImageStore:
                 _write_here(final, data)
             else:
                 self._put_file(final, data)
-        except OSError as error:
+        except Exception as error:  # see `check`
             raise StoreError("cannot write to the image store", got=f"{self.url}: {error}") from error
         return name
 
@@ -126,11 +132,12 @@ class ImageStore:
         Raises:
             StoreError: it is not there (`message` says *not available*) or its bytes were altered.
         """
+        path = self.path(name)
         try:
-            data: bytes = self._files.cat_file(self.path(name))
+            data: bytes = self._files.cat_file(path)
         except FileNotFoundError as error:
             raise StoreError("image not available in this store", got=name.hex()) from error
-        except OSError as error:
+        except Exception as error:  # see `check`
             raise StoreError("cannot read the image store", got=f"{self.url}: {error}") from error
         actual = hashlib.sha256(data).digest()
         if actual != name:

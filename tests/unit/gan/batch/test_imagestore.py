@@ -102,3 +102,20 @@ def test_a_disk_that_takes_nothing_is_named_and_left_as_it_was(tmp_path: Path, m
     with pytest.raises(StoreError, match="No space left"):
         store.put(b"face")
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]
+
+
+def test_a_bucket_out_of_reach_is_no_fault_of_the_program(monkeypatch: pytest.MonkeyPatch) -> None:
+    class NoCredentialsError(Exception):
+        """As botocore's, no OSError."""
+
+    def refuse(*_: object) -> None:
+        raise NoCredentialsError("Unable to locate credentials")
+
+    fsspec.register_implementation("oci", Buckets, clobber=True)
+    store = ImageStore("oci://faces/batch")
+    for call in ("info", "cat_file"):
+        monkeypatch.setattr(Buckets, call, refuse)
+    for use in (store.check, lambda: store.put(b"face"), lambda: store.get(bytes(32))):
+        with pytest.raises(StoreError) as raised:
+            use()
+        assert "Unable to locate credentials" in raised.value.diagnostics()
