@@ -269,6 +269,10 @@ def _announce(run: "TrainingRun") -> None:
         f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}",
         err=True,
     )
+    if run.training_images < run.config.batch:
+        say(
+            f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be learned by heart"
+        )
     for line in deviations(preset):
         click.echo(f"deviation from the paper: {line}", err=True)
     if trainer.images_seen:

@@ -17,6 +17,7 @@ from __future__ import annotations
 import hashlib
 import io
 import json
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -133,8 +134,11 @@ class TrainingRun:
 
     def _make_trainer(self, config: TrainingConfig, device: Device, *, compiled: bool) -> Trainer:
         if not config.privacy.active:
+            images = self.training.images
+            if 0 < len(images) < config.batch:
+                images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
             kind = MatchingTrainer if config.matching_side else Trainer
-            return kind(config, self.training.images, device, group=self.group, compiled=compiled)
+            return kind(config, images, device, group=self.group, compiled=compiled)
         from .private.step import open_private_trainer, settle
 
         return open_private_trainer(

@@ -121,6 +121,14 @@ def test_a_resumed_run_keeps_its_own_settings(tmp_path: Path) -> None:
     assert json.loads(other.stdout)["finished"]
 
 
+def test_a_first_trial_with_fewer_faces_than_a_batch_trains_and_says_so(tmp_path):
+    data = write_zip(made_faces(people=3, per_person=1), tmp_path / "faces.zip")
+    result = invoke("train", *options(data, tmp_path / "run"), "--images", 16, "--holdout-share", 0)
+    assert result.exit_code == 0
+    assert "fewer faces than a batch of 8: they are repeated" in result.stderr
+    assert json.loads((tmp_path / "run/dataset.json").read_text())["training_images"] == 3
+
+
 def test_a_folder_that_another_process_trains_into_is_refused(tmp_path: Path) -> None:
     hold = "import sys, pathlib; from facechain.gan.training.run_lock import held\n"
     hold += "with held(pathlib.Path(sys.argv[1])): print('held', flush=True); sys.stdin.read()"
