@@ -9,7 +9,7 @@ import os
 import shutil
 import zipfile
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -144,7 +144,10 @@ def _readable(name: str) -> str:
     try:
         name.encode()
     except UnicodeEncodeError:
-        return os.fsencode(name).decode("cp1252", "replace")
+        stored = os.fsencode(name)
+        with suppress(UnicodeDecodeError):
+            return stored.decode()  # only the locale did not know it
+        return stored.decode("cp1252", "replace")
     return name
 
 

@@ -1,6 +1,7 @@
 """Folders and archives as systems leave them: what is read, what is left out, and which file is at fault."""
 
 import os
+import subprocess
 import sys
 import tracemalloc
 import zipfile
@@ -49,6 +50,18 @@ def test_an_archive_of_powershell_has_folders(tmp_path: Path) -> None:
 def test_names_of_old_systems_are_read(tmp_path: Path) -> None:
     (tmp_path / os.fsdecode("café.png".encode("latin-1"))).write_bytes(b"x")
     assert listed(tmp_path)[0] == ["café.png"]
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="its names do not depend on the locale")
+def test_names_in_utf_8_are_read_whatever_the_locale(tmp_path):
+    (tmp_path / "café.png").write_bytes(b"x")
+    program = (
+        "import pathlib; from facechain.gan.data.census import Census; from facechain.gan.data.files import list_files;"
+        "print(ascii([file.path for file in list_files(pathlib.Path(), Census())]))"
+    )
+    plain = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    told = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, env=plain, text=True)
+    assert told.strip() == ascii(["café.png"])
 
 
 def test_a_damaged_member_is_named_also_in_an_archive_inside(tmp_path: Path) -> None:
