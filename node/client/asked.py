@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias
 
 from ...consensus.archive import is_archive_name
@@ -87,18 +87,18 @@ def _read_file(path: Path) -> ImageFile:
 
 
 def _members(path: Path) -> Iterator[Asked]:
-    """Yield the pictures of a folder or archive, by the endings of their names."""
-    from ...consensus.picture import SUFFIXES
+    """Yield the pictures of a folder or archive, which are found as those of a batch are."""
     from .batch.opened import open_source
+    from .batch.plain import is_image
 
     with ExitStack() as stack:
         try:
-            source = stack.enter_context(open_source(path))
+            source = stack.enter_context(open_source(path, keep_broken=True))
         except UsageError as error:
             yield Asked(name=str(path), read=partial(_refuse, error))
             return
-        endings = SUFFIXES | OTHER_SUFFIXES
-        names = [name for name in source.names if PurePosixPath(name).suffix.lower() in endings]
+        others = tuple(OTHER_SUFFIXES)
+        names = [name for name in source.names if name.lower().endswith(others) or is_image(source, name)]
         for name in names:
             yield Asked(name=f"{path}/{name}", read=partial(_read_member, source, name))
         if not names:

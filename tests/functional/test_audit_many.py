@@ -156,3 +156,10 @@ def test_each_image_has_an_answer_though_blocks_arrive_meanwhile(faces, keeper):
 async def test_asynchronous_programs_do_as_well(faces: Path) -> None:
     async with AsyncNodeClient() as node:
         assert [item.exit_code async for item in node.audit_many(faces)] == [0] * 4
+
+
+def test_a_folder_has_the_images_that_submit_finds_in_it(faces: Path, capsys: Capture) -> None:
+    (faces / "download").write_bytes(make_picture(9).data)
+    (faces / "old.zip").write_bytes(b"PK\x03\x04 cut short")
+    found = lines(capsys, str(faces), code=3)
+    assert [item["result"] for item in found] == ["verified"] * 4 + ["not-found", "unreadable"]

@@ -59,7 +59,7 @@ def read_images_of(
         BatchRejected: there is no image, or some are refused and `skip_damaged` is not set. It names all of them.
     """
     names = [name for name in source.names if name not in beside]
-    pictures = [name for name in names if _is_image(source, name)]
+    pictures = [name for name in names if is_image(source, name)]
     # Where there are only GIFs, their refusal names the formats that are taken.
     chosen = [name for name in pictures if not _is_gif(source, name)] or pictures
     others = sorted(set(names) - set(chosen))
@@ -85,7 +85,7 @@ def read_images_of(
     )
 
 
-def _is_image(source: Source, name: str) -> bool:
+def is_image(source: Source, name: str) -> bool:
     """Tell by the ending of its name, so that a damaged image is noticed; other files are looked into."""
     try:
         return splitext(name)[1].lower() in SUFFIXES or format_of(source.head(name)) is not None
