@@ -35,6 +35,14 @@ _JAPANESE: Final = re.compile(f"{_WIDE}{{2}}|(?<![A-Za-z]){_WIDE}(?![A-Za-z])")
 A European name that is read as Japanese has single ones, each in the place of an accented letter and the next one.
 """
 
+_CHINESE: Final = re.compile("[\u4e00-\u9fff]{2}")
+
+_CODE_PAGES: Final = (("gb2312", _CHINESE), ("cp932", _JAPANESE), ("gbk", _CHINESE), ("cp950", _CHINESE))
+"""Encodings of names that are no UTF-8, the narrowest first, each with what one of the names must then hold.
+
+Where one is taken for another, the characters are wrong, but the second byte of none counts as a backslash.
+"""
+
 
 def is_litter(path: str) -> bool:
     """Tell whether a path below a folder is hidden or was made by a system, and not by whoever filled the folder."""
@@ -82,13 +90,13 @@ def _stored(member: ZipInfo) -> bytes:
 
 
 def _legacy_codec(names: list[bytes]) -> str:
-    """Return the encoding of an archive's unmarked names: UTF-8, that of Japanese Windows, or the format's own."""
-    for codec in ("utf-8", "cp932"):
+    """Return the encoding of an archive's unmarked names: UTF-8, one of East Asian Windows, or the format's own."""
+    for codec, sign in (("utf-8", None), *_CODE_PAGES):
         try:
             read = [name.decode(codec) for name in names]
         except UnicodeDecodeError:
             continue
-        if codec == "utf-8" or any(_JAPANESE.search(name) for name in read):
+        if sign is None or any(map(sign.search, read)):
             return codec
     return "cp437"
 
