@@ -14,6 +14,7 @@ import click
 from .common.auditing import trusted_and_kept
 from .common.hexadecimal import hash_unless_file
 from .common.output import emit, say
+from .errors import UsageError
 
 if TYPE_CHECKING:
     from ..node.client.api import NodeApi
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from .printed.audit_rows import Row
 
 STANDARD_INPUT: Final = "-"
+LIST_BYTES_MAX: Final = 2**27
+"""Of the list on standard input: two million hashes."""
 
 
 def is_many(subjects: Sequence[str]) -> bool:
@@ -88,9 +91,25 @@ def _given(subject: str) -> Iterator[Path | str]:
     """Yield a path or a hash; of standard input, one for each line."""
     lines = [subject]
     if subject == STANDARD_INPUT:
-        lines = [os.fsdecode(line.rstrip(b"\r\n")) for line in sys.stdin.buffer]
+        lines = [line for line in _read_list() if line.strip()]
     for line in filter(None, lines):
         yield line if hash_unless_file(line) is not None else Path(line)
+
+
+def _read_list() -> list[str]:
+    """Return the lines of standard input, also as Windows saves them; UsageError when it holds no list."""
+    from ..node.settings.text_files import decode_text
+
+    data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
+    if len(data) > LIST_BYTES_MAX:
+        raise UsageError("standard input", expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+    try:
+        text = decode_text(data)
+    except UnicodeDecodeError:
+        text = os.fsdecode(data).replace("\r\n", "\n")  # paths need not be UTF-8
+    if "\0" in text:
+        raise UsageError("standard input", expected="hashes and paths, one a line", got="other content")
+    return text.split("\n")
 
 
 def _left(given: Sequence[Path | str], file: AuditFile | None) -> Iterator[Asked]:

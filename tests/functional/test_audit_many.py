@@ -71,6 +71,25 @@ def test_standard_input_names_hashes_and_paths(
     assert "no such file" in found[3]["headline"]
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_list_is_read_as_windows_saves_it(
+    faces: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture, encoding: str
+) -> None:
+    given = f"{make_picture(0).pixel_hash.hex()}\r\n \r\n{faces}/00000001.png\r\n"
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(given.encode(encoding))))
+    assert [item["result"] for item in lines(capsys, "-", code=0)] == ["verified"] * 2
+
+
+@pytest.mark.usefixtures("faces")
+def test_standard_input_that_is_no_list_is_refused(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
+    monkeypatch.setattr("facechain.cli.audit_many.LIST_BYTES_MAX", 100)
+    for data, words in ((make_picture(0).data[:99], "one a line"), (b"a\n" * 51, "at most 100 bytes")):
+        monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(data)))
+        code, err = failure(capsys, "audit", "-")
+        assert code == 3
+        assert words in err
+
+
 @pytest.mark.parametrize("name", ["answers.csv", "answers.jsonl"])
 def test_a_repeated_command_goes_on_where_it_stopped(
     faces: Path, tmp_path: Path, capsys: Capture, silent: str, name: str
