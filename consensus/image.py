@@ -149,6 +149,13 @@ def decode_for_look(data: bytes) -> Pixels | None:
         return None
 
 
+def decode_if_turned(data: bytes) -> Pixels | None:
+    """Decode a PNG or WebP with EXIF as viewers show it, which may not be as it is registered; None of all others."""
+    found = format_of(data)
+    has_exif = (found is PNG and b"eXIf" in data) or (found is WEBP and b"EXIF" in data)
+    return decode_for_look(data) if has_exif else None
+
+
 def is_lossy(data: bytes) -> bool:
     """Tell whether decoders may make slightly different pixels of a picture, so that its file hash decides."""
     found = format_of(data)

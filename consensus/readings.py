@@ -18,6 +18,7 @@ from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
 from .framed import find_framed
+from .image import decode_if_turned
 from .perceptual import (
     BLOCK,
     GRID,
@@ -78,17 +79,28 @@ class Reading:
         return MATCH_DISTANCE if self.change is Change.NONE else READING_DISTANCE
 
 
-def read_again(pixels: Pixels) -> tuple[Reading, ...]:
-    """Return the readings of a picture, as it is first; those without structure are left out."""
+def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, ...]:
+    """Return the readings of a picture, as it is first; those without structure are left out.
+
+    `shown` is its look in viewers, where they may turn it.
+    """
     import numpy as np  # noqa: PLC0415 - imported by the commands that look at pixels
 
     samples = np.frombuffer(pixels.rgb, dtype=np.uint8).reshape(pixels.height, pixels.width, 3)
     changes, spectra = zip(*_undone(samples), strict=True)
     looks = (perceptual_hash(pixels), *_looks(np.stack(spectra)))
-    found = (
+    found = [
         Reading(change=change, look=look) for change, look in zip((Change.NONE, *changes), looks, strict=True)
-    )
+    ]
+    if shown is not None and shown != looks[0]:
+        found.insert(1, Reading(change=Change.NONE, look=shown))
     return tuple(item for item in found if is_telling(item.look))
+
+
+def look_as_shown(data: bytes) -> bytes | None:
+    """Return the look in viewers of a file whose pixels are registered unturned; None when it has no EXIF."""
+    pixels = decode_if_turned(data)
+    return None if pixels is None else perceptual_hash(pixels)
 
 
 def _undone(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.float32]]]:

@@ -35,6 +35,8 @@ class AuditedImage:
     """Whether another decoder may find other pixels, so that the file hash decides."""
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     """Held until the audit is over."""
+    shown: bytes | None = None
+    """Its look in viewers, where they may turn what is registered as it is stored."""
 
     @property
     def digest(self) -> bytes:
@@ -54,7 +56,7 @@ class AuditedImage:
         from ...consensus.readings import Change, Reading, read_again
 
         if self.pixels is not None:
-            return read_again(self.pixels)
+            return read_again(self.pixels, shown=self.shown)
         return (Reading(change=Change.NONE, look=self.look),) if is_telling(self.look) else ()
 
     def without_pixels(self) -> AuditedImage:
@@ -111,6 +113,7 @@ def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageE
 
 def _hashed(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
     from ...consensus.image import file_hash, is_lossy, pixel_hash
+    from ...consensus.readings import look_as_shown
 
     return AuditedImage(
         path=name,
@@ -120,4 +123,5 @@ def _hashed(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | 
         note=note,
         is_lossy=note is None and is_lossy(data),
         pixels=pixels,
+        shown=None if note else look_as_shown(data),
     )

@@ -22,7 +22,7 @@ from ...consensus.image import (
 from ...consensus.judgement import Judgement
 from ...consensus.perceptual import perceptual_hash
 from ...consensus.proofs import Subject
-from ...consensus.readings import Reading, read_again
+from ...consensus.readings import Reading, look_as_shown, read_again
 from ...consensus.search import Search
 from ..api.limits import (
     CLAIMS_MAX,
@@ -94,7 +94,7 @@ def examine(data: bytes) -> Upload:
         file_hash=file_hash(data),
         pixel_hash=pixel_hash(pixels),
         look=perceptual_hash(pixels),
-        readings=read_again(pixels),
+        readings=read_again(pixels, shown=look_as_shown(data)),
         width=pixels.width,
         height=pixels.height,
         preview=_data_url(pixels),

@@ -353,3 +353,21 @@ def test_files_that_cannot_be_registered_still_have_a_look(tmp_path: Path) -> No
 def test_what_is_no_image_is_refused(tmp_path: Path, data: bytes) -> None:
     with pytest.raises(UsageError):
         image(tmp_path / "x.png", data)
+
+
+@pytest.mark.parametrize("coding", ["PNG", "WEBP"])
+@pytest.mark.parametrize(
+    "orientation, stored",
+    [(4, Image.Transpose.FLIP_TOP_BOTTOM), (6, Image.Transpose.ROTATE_90), (7, Image.Transpose.TRANSVERSE)],
+)
+def test_a_copy_that_viewers_turn_upright_is_found(
+    node: ApiThread, tmp_path: Path, coding: str, orientation: int, stored: Image.Transpose
+) -> None:
+    exif, file = Image.Exif(), io.BytesIO()
+    exif[0x0112] = orientation
+    with Image.open(io.BytesIO(PICTURES[0].data)) as picture:
+        picture.transpose(stored).save(file, coding, exif=exif, lossless=True)
+    found = by_image(node, image(tmp_path / "copy", file.getvalue()))
+    assert found.result is Result.ALTERED
+    assert found.likeness is not None
+    assert (found.likeness.pixel_hash, found.likeness.distance) == (PICTURES[0].pixel_hash, 0)
