@@ -72,6 +72,10 @@ OPAQUE_MODES = frozenset({"1", "L", "P", "RGB"})
 OPAQUE = 255
 """Alpha of a pixel that hides what is behind it."""
 
+TIFF_SUBFILE = 254
+TIFF_REDUCED = 1
+"""TIFF tag NewSubfileType, and its bit for a smaller version of another picture in the file."""
+
 MAX_CHUNKS = 1_024
 """Chunks that a file may hold, of a PNG before its pixels."""
 
@@ -114,6 +118,7 @@ def decode_image(data: bytes) -> Pixels:
             with open_picture(data) as picture:
                 _check_size(*picture.size)
                 _check_single(picture)
+                _check_no_preview(picture)
                 short = eight_bits(picture, data)
                 if short is None:
                     raise ImageRejected("image-depth", expected="8 bits per sample", got="more")
@@ -266,6 +271,12 @@ def _check_single(picture: ImageFile) -> None:
     frames = 1 if picture.format == "MPO" else getattr(picture, "n_frames", 1)
     if frames != 1:
         raise ImageRejected("image-animated", expected="one frame", got=f"{frames}")
+
+
+def _check_no_preview(picture: ImageFile) -> None:
+    """Refuse cameras' raw files: they are TIFFs of which a decoder finds only the small preview."""
+    if getattr(picture, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
+        raise ImageRejected("image-format", expected="a whole picture", got="a preview, as in a raw file")
 
 
 def _opaque(picture: Image) -> Image:

@@ -327,3 +327,12 @@ def test_what_is_no_picture_or_too_large_has_no_look(monkeypatch: pytest.MonkeyP
     data = png()
     monkeypatch.setattr(image, "MAX_FILE_BYTES", len(data) - 1)
     assert decode_for_look(data) is None
+
+
+def test_the_preview_in_a_raw_file_is_not_registered_as_the_picture() -> None:
+    picture = Image.fromarray(noise())
+    assert decode_image(coded(picture, "TIFF", tiffinfo={254: 0})).width == 32
+    raw = coded(picture, "TIFF", tiffinfo={254: 1})
+    with pytest.raises(ImageRejected, match="a preview"):
+        decode_image(raw)
+    assert decode_for_look(raw) is not None
