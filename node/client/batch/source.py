@@ -200,7 +200,7 @@ class ZipSource:
         self.litter = tuple(sorted(litter))
 
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
-        problem = None
+        problem = advice = None
         if _LEADS_OUT.search(name):
             problem = "a path that leads out of the archive"
         elif name in self._members:
@@ -214,8 +214,11 @@ class ZipSource:
             problem = "a size that the archive has not"
         elif member.compress_type not in METHODS:
             problem = "one packed by another method than deflate"
+            advice = "unpack the archive and name the folder"
         if problem is not None:
-            raise BatchRejected(self.describe(name), expected="a plain file below the archive", got=problem)
+            raise BatchRejected(
+                self.describe(name), expected="a plain file below the archive", got=problem, advice=advice
+            )
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         """See :class:`Source`. What a member claims about its size is not believed."""

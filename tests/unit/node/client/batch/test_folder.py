@@ -480,3 +480,11 @@ def test_a_gif_beside_the_images_is_left_out(tmp_path: Path) -> None:
 def test_manifests_and_stages_that_are_not_read_are_named(tmp_path: Path) -> None:
     files = {"0.png": make_png(1), "manifest.json": b"{}", "old/stage.json": b"{}"}
     assert read_batch(zipped(tmp_path / "a.zip", files)).left_out == ("manifest.json", "old/stage.json")
+
+
+def test_an_archive_that_is_packed_otherwise_is_refused_with_a_way_out(tmp_path: Path) -> None:
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr("0.png", make_png(1))
+        archive.getinfo("0.png").compress_type = 9  # deflate64, by which Explorer packs large archives
+    with pytest.raises(BatchRejected, match=r"0\.png: .* another method than deflate; unpack the archive"):
+        read_batch(tmp_path / "a.zip")
