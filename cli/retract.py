@@ -55,12 +55,16 @@ def retract(
     from ..consensus.kinds import Kind
     from ..consensus.payloads import Retract
     from ..node.client.access import ask_node
+    from ..node.client.outbox import Outbox
 
     payload = Retract(target=read_hash("TARGET", target), record=record, reason=reason)
     try:
         payload = Retract.decode(payload.encode())
     except DecodeError as error:
         raise UsageError("option --reason", expected=error.expected, got=error.got) from error
+    if parts := Outbox.of(data_dir).parts_of(payload.target):
+        advice = f"retract each of its parts: {', '.join(part.hex() for part in parts)}"
+        raise UsageError("TARGET", expected="a batch or stage", got="a group", advice=advice)
 
     async def find(client: NodeApi) -> None:
         found = await client.statement(payload.target)

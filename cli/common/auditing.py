@@ -45,17 +45,26 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """Return the pixel hashes of a batch when its id was audited as if it were an image's hash; else nothing."""
+    """Return the pixel hashes of a batch or group when its id was audited as if it were an image's hash; else nothing."""
+    from ...node.client.outbox import Outbox
+
+    if found.image is not None:
+        return ()
+    batches = Outbox.of(data_dir).parts_of(found.digest) or (found.digest,)
+    parts = [_pixel_hashes(batch, api=api, data_dir=data_dir) for batch in batches]
+    # Without one of its parts, a group must not count as verified.
+    return tuple(image for part in parts for image in part) if all(parts) else ()
+
+
+def _pixel_hashes(batch: bytes, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
     from ...consensus.errors import DecodeError
     from ...consensus.payloads import ImageBatch
     from ...consensus.statement import Statement
     from ...node.client.access import ask_node
     from ...node.client.errors import NotFoundError
 
-    if found.image is not None:
-        return ()
     try:
-        content = ask_node(api, data_dir, lambda client: client.statement_bytes(found.digest))
+        content = ask_node(api, data_dir, lambda client: client.statement_bytes(batch))
     except NotFoundError:
         return ()
     try:
@@ -63,7 +72,7 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
         payload = statement.decode_payload()
     except DecodeError:
         return ()
-    if statement.id != found.digest or not isinstance(payload, ImageBatch):
+    if statement.id != batch or not isinstance(payload, ImageBatch):
         return ()
     return tuple(record.pixel_hash.hex() for record in payload.records)
 

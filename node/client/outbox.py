@@ -20,7 +20,7 @@ import os
 import secrets
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from types import MappingProxyType, NoneType
@@ -181,6 +181,15 @@ class Outbox:
         """Return every group, the oldest first."""
         found = [Group(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
+
+    def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
+        """Return the ids of the batches under a receipt's group, which no node knows; none unless all were sent from here."""
+        for group in reversed(self.groups()):
+            with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
+                receipt = group.receipt()
+                if receipt is not None and receipt["group"] == group_id.hex():
+                    return tuple(map(bytes.fromhex, receipt["batches"])) if receipt["complete"] else ()
+        return ()
 
     def stage_id(self, network: bytes, author: bytes, payload: bytes) -> bytes | None:
         """Return the id of the statement in which the author said this stage before."""

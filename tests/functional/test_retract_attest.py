@@ -211,3 +211,14 @@ def test_only_the_registered_pixels_are_attested(
     assert "does not exist" in attest(tmp_path / "none.png", code=3)
     assert "option --note: expected" in attest(image(faces, 1), "--note", "x" * 513, code=3)
     assert "unauthorized-author" in refused(capsys, 5, "attest", image(faces, 1), "--key", "stranger")
+
+
+def test_the_group_of_a_receipt_leads_to_its_parts(tmp_path: Path, capsys: Capture) -> None:
+    folder = images(tmp_path / "faces", 2)
+    Image.new("RGB", (48, 48), (9, 8, 7)).save(folder / "larger.png")
+    receipt = output(capsys, *submit(folder))
+    first, second = receipt["batches"]
+    assert run(["audit", receipt["group"]]) == 0
+    assert "3 audited: 3 verified" in capsys.readouterr().err
+    told = refused(capsys, 3, "retract", receipt["group"], "--reason", "x", "--key", "sam")
+    assert f"retract each of its parts: {first}, {second}" in told
