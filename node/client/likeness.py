@@ -6,7 +6,7 @@ computed again from pixels.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from .threads import in_thread
@@ -43,7 +43,12 @@ async def find_likeness(client: NodeApi, image: AuditedImage) -> Likeness | None
     if not readings:
         return None
     asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
-    matches = await client.alike(asked, limit=LOOKS_ASKED)
+    # One question has one distance for all looks but the first, so that the look in viewers takes another.
+    alone = [item for item in asked[1:] if item[0] == image.shown]
+    matches = await client.alike([item for item in asked if item not in alone], limit=LOOKS_ASKED)
+    for look, distance in alone:
+        more = await client.looks(look, max_distance=distance, limit=LOOKS_ASKED)
+        matches += tuple(replace(match, look=look) for match in more)
     found = [await _compare(client, readings.get(match.look or image.look), match) for match in matches]
     near = [item for item in found if item is not None and item.distance <= item.threshold]
     return min(near, key=lambda item: (not item.recomputed, item.distance), default=None)

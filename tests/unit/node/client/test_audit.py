@@ -371,3 +371,21 @@ def test_a_copy_that_viewers_turn_upright_is_found(
     assert found.result is Result.ALTERED
     assert found.likeness is not None
     assert (found.likeness.pixel_hash, found.likeness.distance) == (PICTURES[0].pixel_hash, 0)
+
+
+def test_the_look_in_viewers_has_the_whole_distance_and_other_readings_theirs(
+    node: ApiThread, tmp_path: Path
+) -> None:
+    asked: list[int] = []
+
+    class Listening(NodeApi):
+        async def alike(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
+            asked.extend(distance for _, distance in looks)
+            return await super().alike(looks, limit=limit)
+
+    registered = int.from_bytes(image(tmp_path / "a.png", PICTURES[0].data).look)
+    shown = (registered ^ (2**44 - 1)).to_bytes(32)
+    found = by_image(node, replace(image(tmp_path / "b.png", make_picture(9).data), shown=shown), Listening)
+    assert found.likeness is not None
+    assert (found.likeness.pixel_hash, found.likeness.distance) == (PICTURES[0].pixel_hash, 44)
+    assert (asked[0], set(asked[1:])) == (48, {40})
