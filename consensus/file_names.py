@@ -35,9 +35,12 @@ _JAPANESE: Final = re.compile(f"{_WIDE}{{2}}|(?<![A-Za-z]){_WIDE}(?![A-Za-z])")
 A European name that is read as Japanese has single ones, each in the place of an accented letter and the next one.
 """
 
-_CHINESE: Final = re.compile("[\u4e00-\u9fff]{2}")
+_HAN: Final = "\u4e00-\u9fff"
+_CHINESE: Final = re.compile(f"[{_HAN}]{{2}}")
+_ALONE: Final = re.compile(f"(?<![A-Za-z{_HAN}])[{_HAN}]{{2,}}(?![A-Za-z{_HAN}])")
+"""A Chinese word without a Latin letter beside it: the wider code pages find two characters in `Hélène`."""
 
-_CODE_PAGES: Final = (("gb2312", _CHINESE), ("cp932", _JAPANESE), ("gbk", _CHINESE), ("cp950", _CHINESE))
+_CODE_PAGES: Final = (("gb2312", _CHINESE), ("cp932", _JAPANESE), ("gbk", _ALONE), ("cp950", _ALONE))
 """Encodings of names that are no UTF-8, the narrowest first, each with what one of the names must then hold.
 
 Where one is taken for another, the characters are wrong, but the second byte of none counts as a backslash.

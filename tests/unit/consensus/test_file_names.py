@@ -29,6 +29,7 @@ def members(names: list[bytes], *, extra: bytes = b"") -> list[zipfile.ZipInfo]:
         (["照片\\忠誠.png".encode("gbk")], ["照片/忠誠.png"]),
         (["照片/成功.png".encode("big5")], ["照片/成功.png"]),
         (["Foto às 10.png".encode("cp437")], ["Foto às 10.png"]),
+        (["Hélène.png".encode("cp437"), "Frédéric.png".encode("cp437")], ["Hélène.png", "Frédéric.png"]),
         (["café.png".encode()], ["café.png"]),
         ([b"Screenshot at 10:30.png"], ["Screenshot at 10:30.png"]),
     ],
