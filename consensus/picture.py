@@ -30,6 +30,9 @@ PNG_DEPTH_AT: Final = 24
 TIFF_BITS: Final = 258
 """TIFF tag with the bits of each sample."""
 
+TIFF_PHOTOMETRIC: Final = 262
+"""TIFF tag that says what samples mean; 0: the least one is white."""
+
 GREY_16: Final = "I;16"
 """How Pillow's modes for grey of 16 bits begin."""
 
@@ -219,7 +222,13 @@ def high_bytes(picture: Image) -> Image:
     import numpy as np  # noqa: PLC0415
     from PIL import Image  # noqa: PLC0415
 
-    return Image.fromarray((np.asarray(picture) >> 8).astype(np.uint8))
+    levels = (np.asarray(picture) >> 8).astype(np.uint8)
+    return Image.fromarray(~levels if is_negative(picture) else levels)
+
+
+def is_negative(picture: Image) -> bool:
+    """Tell whether Pillow holds white as 0, as it does for grey of 16 bits in a TIFF that says so."""
+    return picture.mode.startswith(GREY_16) and getattr(picture, "tag_v2", {}).get(TIFF_PHOTOMETRIC) == 0
 
 
 def eight_bits(picture: ImageFile, data: bytes) -> Image | None:

@@ -13,11 +13,19 @@ from typing import TYPE_CHECKING, Final
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
+from PIL import Image, ImageChops
 from PIL.JpegImagePlugin import get_sampling
 from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
 
-from ...consensus.picture import ORIENTATION, TURNS, PictureUnreadable, find_turn, open_picture, to_rgb
+from ...consensus.picture import (
+    ORIENTATION,
+    TURNS,
+    PictureUnreadable,
+    find_turn,
+    is_negative,
+    open_picture,
+    to_rgb,
+)
 from ..errors import DatasetError
 
 if TYPE_CHECKING:
@@ -126,7 +134,7 @@ def _shrunk(picture: Image.Image, factor: int) -> Image.Image:
     for row in range(0, small.height, STRIP_ROWS):
         strip = picture.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
         small.paste(to_rgb(strip).reduce(factor), (0, row))
-    return small
+    return ImageChops.invert(small) if is_negative(picture) else small  # a strip has no tags
 
 
 def _shrink_factor(size: tuple[int, int]) -> int:

@@ -39,6 +39,14 @@ def test_grey_of_16_bits_is_not_white() -> None:
     assert (decode_image("a", long, None) == SLOPE[..., None]).all()
 
 
+@pytest.mark.parametrize("most_pixels", [48 * 32, 24 * 16])
+def test_a_scan_of_16_bits_whose_zero_is_white_is_no_negative(most_pixels, monkeypatch):
+    monkeypatch.setattr(pictures, "MAX_SOURCE_PIXELS", most_pixels)
+    scan = saved(Image.fromarray((255 - SLOPE).astype(np.uint16) * 257), "TIFF", tiffinfo={262: 0})
+    plain = decode_image("b", saved(Image.fromarray(SLOPE), "PNG"), 16)
+    assert np.abs(decode_image("a", scan, 16).astype(int) - plain).max() <= 1
+
+
 @pytest.mark.parametrize("kind", [np.int32, np.float32])
 def test_grey_of_32_bits_is_not_guessed(kind: type) -> None:
     with pytest.raises(DatasetError, match=r"a\.tif has samples of 32 bits: expected 8 or 16 bits"):
