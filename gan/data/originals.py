@@ -17,7 +17,7 @@ from ...consensus.file_names import same_name
 from .pictures import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8
-"""Of a picture's own deviation, by which a copy may differ: 7 grey levels of a face, where strangers differ by 20 and more."""
+"""Of a picture's own deviation, by which a copy may differ: some 7 grey levels of a face, and none of a plain colour."""
 
 NAMESAKES_MAX: Final = 4
 """Kept for one name; where files are numbered anew for each person, thousands have it."""
