@@ -31,7 +31,7 @@ ARGS ?=
 KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1
-MODULES ?= $(addprefix consensus/,validation.py work.py merkle.py chain.py)
+MODULES ?= $(addprefix consensus/,validation.py work.py base/merkle.py chain.py)
 BENCHES = $(if $(BENCH),$(BENCH:%=tests/bench/bench_%.py),$(sort $(wildcard tests/bench/bench_*.py)))
 
 help: ## list the targets

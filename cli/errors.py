@@ -12,7 +12,7 @@ from typing import Final
 
 import click
 
-from ..node.client.errors import (
+from ..node.client.base.errors import (
     GOT_CHARACTERS_MAX,
     CheckFailedError,
     ClientError,
@@ -66,9 +66,9 @@ EXTRAS: Final = {
 """Which extra installs a module that was not found."""
 
 KNOWN: Final = {
-    "facechain.consensus.errors.ConsensusError": ExitCode.FAILED,
+    "facechain.consensus.base.errors.ConsensusError": ExitCode.FAILED,
     "facechain.consensus.upgrade.UpgradeNeeded": ExitCode.OUTDATED,
-    "facechain.consensus.image.ImageRejected": ExitCode.USAGE,
+    "facechain.media.pixels.image.ImageRejected": ExitCode.USAGE,
     "facechain.node.settings.config.ConfigError": ExitCode.USAGE,
     "facechain.node.settings.data_dir.DataDirError": ExitCode.REFUSED,
     "facechain.node.store.errors.StoreError": ExitCode.REFUSED,

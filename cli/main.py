@@ -37,107 +37,129 @@ _PRODUCER: Final = "Producer (needs the extra 'producer')"
 _TRIAL: Final = "Try it on this machine"
 
 COMMANDS: Final = {
-    "node": Entry(section=_NETWORK, target="cli.node:node", summary="Run a peer of the network."),
+    "node": Entry(section=_NETWORK, target="cli.operate.node:node", summary="Run a peer of the network."),
     "peers": Entry(
         section=_NETWORK,
-        target="cli.peers:peers",
+        target="cli.operate.peers:peers",
         summary="See, name, remove and ban the peers of a running node.",
     ),
-    "network": Entry(section=_NETWORK, target="cli.network:network", summary="Found a network."),
+    "network": Entry(section=_NETWORK, target="cli.operate.network:network", summary="Found a network."),
     "db": Entry(
-        section=_NETWORK, target="cli.db:db", summary="Check, repair, back up and prune a node's store."
+        section=_NETWORK,
+        target="cli.operate.db:db",
+        summary="Check, repair, back up and prune a node's store.",
     ),
     "doctor": Entry(
         section=_NETWORK,
-        target="cli.doctor:doctor",
+        target="cli.operate.doctor:doctor",
         summary="Look for what is wrong with a node, and say what to do.",
     ),
-    "mine": Entry(section=_NETWORK, target="cli.mine:mine", summary="Measure how fast this machine mines."),
-    "submit": Entry(section=_PROOF, target="cli.submit:submit", summary="Sign and submit a batch of images."),
+    "mine": Entry(
+        section=_NETWORK, target="cli.operate.mine:mine", summary="Measure how fast this machine mines."
+    ),
+    "submit": Entry(
+        section=_PROOF, target="cli.registry.submit:submit", summary="Sign and submit a batch of images."
+    ),
     "outbox": Entry(
         section=_PROOF,
-        target="cli.submitted:outbox",
+        target="cli.registry.submitted:outbox",
         summary="See and drop the batches that were submitted from here.",
     ),
     "audit": Entry(
-        section=_PROOF, target="cli.audit:audit", summary="Trace an image or a hash to its origin."
+        section=_PROOF, target="cli.registry.audit:audit", summary="Trace an image or a hash to its origin."
     ),
     "detect": Entry(
         section=_PROOF,
-        target="cli.detect:detect",
+        target="cli.registry.detect:detect",
         summary="Tell whether pictures are marked or registered as synthetic.",
     ),
-    "verify": Entry(section=_PROOF, target="cli.verify:verify", summary="Check a proof file without a node."),
+    "verify": Entry(
+        section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file without a node."
+    ),
     "attest": Entry(
-        section=_PROOF, target="cli.attest:attest", summary="Say on the chain that an image was reproduced."
+        section=_PROOF,
+        target="cli.registry.attest:attest",
+        summary="Say on the chain that an image was reproduced.",
     ),
     "retract": Entry(
-        section=_PROOF, target="cli.retract:retract", summary="Withdraw a batch, one image of it, or a stage."
+        section=_PROOF,
+        target="cli.registry.retract:retract",
+        summary="Withdraw a batch, one image of it, or a stage.",
     ),
     "headers": Entry(
-        section=_PROOF, target="cli.headers:headers", summary="Keep a chain of headers without a node."
+        section=_PROOF,
+        target="cli.registry.headers:headers",
+        summary="Keep a chain of headers without a node.",
     ),
     "mark": Entry(
         section=_MARKS,
-        target="cli.mark:mark",
+        target="cli.marks.mark:mark",
         summary="Write copies of pictures with a signed mark that they are synthetic.",
     ),
     "read": Entry(
         section=_MARKS,
-        target="cli.read:read",
+        target="cli.marks.read:read",
         summary="Tell what the marks in a picture say, whoever set them.",
     ),
     "certificate": Entry(
         section=_MARKS,
-        target="cli.certificate:certificate",
+        target="cli.marks.certificate:certificate",
         summary="Make and check certificates that sign marks.",
     ),
     "compliance": Entry(
         section=_MARKS,
-        target="cli.compliance:compliance",
+        target="cli.marks.compliance:compliance",
         summary="Tell which measures of the EU's Code of Practice hold for a batch.",
     ),
-    "key": Entry(section=_RIGHTS, target="cli.key:key", summary="Make and keep signing keys."),
-    "role": Entry(section=_RIGHTS, target="cli.role:role", summary="Grant and revoke roles."),
-    "view": Entry(section=_RIGHTS, target="cli.view:view", summary="Let viewers open private batches."),
-    "checkpoint": Entry(
-        section=_RIGHTS, target="cli.checkpoint:checkpoint", summary="Declare a block final as a witness."
+    "key": Entry(section=_RIGHTS, target="cli.rights.key:key", summary="Make and keep signing keys."),
+    "role": Entry(section=_RIGHTS, target="cli.rights.role:role", summary="Grant and revoke roles."),
+    "view": Entry(
+        section=_RIGHTS, target="cli.rights.view:view", summary="Let viewers open private batches."
     ),
-    "train": Entry(section=_PRODUCER, target="cli.train:train", summary="Train a generator on real faces."),
+    "checkpoint": Entry(
+        section=_RIGHTS,
+        target="cli.rights.checkpoint:checkpoint",
+        summary="Declare a block final as a witness.",
+    ),
+    "train": Entry(
+        section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
+    ),
     "evaluate": Entry(
         section=_PRODUCER,
-        target="cli.evaluate:evaluate",
+        target="cli.production.evaluate:evaluate",
         summary="Measure a generator against people it never saw.",
     ),
-    "generate": Entry(section=_PRODUCER, target="cli.generate:generate", summary="Render synthetic faces."),
+    "generate": Entry(
+        section=_PRODUCER, target="cli.production.generate:generate", summary="Render synthetic faces."
+    ),
     "cluster": Entry(
         section=_PRODUCER,
-        target="cli.cluster:cluster",
+        target="cli.production.cluster:cluster",
         summary="Sort faces into clusters by mini-batch k-means.",
     ),
     "produce": Entry(
         section=_PRODUCER,
-        target="cli.produce:produce",
+        target="cli.production.produce:produce",
         summary="Generate, filter, cluster, store and submit in one go.",
     ),
     "privacy-report": Entry(
         section=_PRODUCER,
-        target="cli.privacy_report:privacy_report",
+        target="cli.production.privacy_report:privacy_report",
         summary="Attack a trained generator and report what it gives away about its training faces.",
     ),
     "expression": Entry(
         section=_PRODUCER,
-        target="cli.expression:expression",
+        target="cli.production.expression:expression",
         summary="Tell the facial expressions of faces, with their confidence.",
     ),
     "ablation": Entry(
         section=_PRODUCER,
-        target="cli.ablation:ablation",
+        target="cli.production.ablation:ablation",
         summary="Rerun the paper's ablation on a small budget and tabulate it.",
     ),
     "report": Entry(
         section=_PRODUCER,
-        target="cli.report:report",
+        target="cli.production.report:report",
         summary="Write a page with the paper's tables and figures as this run has them.",
     ),
     "testnet": Entry(

@@ -3,7 +3,7 @@
 Owns the effect of every kind but those on roles (:mod:`.role_changes`), and the rules that need the
 state. Authority for block h is read from the parent's state alone, so a grant acts from the next block;
 sequences, references and approvals are read as earlier statements of the same block left them. Nothing
-is stored here: the caller gets a :class:`~facechain.consensus.kv.Delta` and the state root.
+is stored here: the caller gets a :class:`~facechain.consensus.base.kv.Delta` and the state root.
 
 Source: ``docs/protocol.md``, section "State transition".
 """
@@ -15,13 +15,13 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from . import merkle
+from .base import merkle
+from .base.ed25519 import has_prime_order
+from .base.errors import RuleViolation
+from .base.history import node_key
+from .base.kv import Bucket, Delta, Overlay
 from .block import EMPTY_BODY, NO_SEAL, Block, Header, SealedHeader
-from .ed25519 import has_prime_order
-from .errors import RuleViolation
-from .history import node_key
 from .kinds import PERMISSIONS, Kind, Role, StageType
-from .kv import Bucket, Delta, Overlay
 from .params import Genesis, Params, Retarget
 from .payloads import (
     AnyPayload,
@@ -45,7 +45,7 @@ from .upgrade import FIRST_VERSION, Schedule, blocks_of_days, has_second_rules
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from .kv import StateReader
+    from .base.kv import StateReader
 
 
 UPGRADE_NOTICE_DAYS = 1

@@ -19,8 +19,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from itertools import takewhile
 
+from .base.errors import RuleViolation, Temporary
 from .block import SealedHeader, unpack_header
-from .errors import RuleViolation, Temporary
 from .header_node import (
     ActiveChain,
     HeaderNode,

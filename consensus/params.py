@@ -16,12 +16,12 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from .ed25519 import check_public_key, has_prime_order
-from .encoding import U8, U32, U64, as_array, as_bytes, as_list, as_text, as_uint, pack, unpack
-from .errors import DecodeError
-from .hashing import sha256
+from .base.ed25519 import check_public_key, has_prime_order
+from .base.encoding import U8, U32, U64, as_array, as_bytes, as_list, as_text, as_uint, pack, unpack
+from .base.errors import DecodeError
+from .base.hashing import sha256
+from .base.signing import LedgerKey, Purpose, verify_signature
 from .kinds import Role
-from .signing import LedgerKey, Purpose, verify_signature
 from .upgrade import FIRST_VERSION, SECOND_VERSION, has_second_rules
 from .work import bits_to_target
 

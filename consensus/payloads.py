@@ -14,8 +14,8 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol, Self, TypeAlias, TypeVar
 
-from . import merkle
-from .encoding import (
+from .base import merkle
+from .base.encoding import (
     U8,
     U32,
     U64,
@@ -29,9 +29,8 @@ from .encoding import (
     split_fixed,
     unpack,
 )
-from .errors import DecodeError
+from .base.errors import DecodeError
 from .kinds import Kind, Role, RoleAction, StageType
-from .perceptual import HASH_BYTES as PERCEPTUAL_BYTES
 from .records import RECORD_BYTES, Records
 
 if TYPE_CHECKING:
@@ -50,6 +49,7 @@ MAX_WRAPPED_KEY_BYTES = 512
 MAX_BATCH_RECORDS = 2**20
 
 HASH_BYTES = 32
+PERCEPTUAL_BYTES = 32
 SIGNATURE_BYTES = 64
 
 _E = TypeVar("_E", bound=IntEnum)

@@ -12,7 +12,7 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self
 
-from .errors import RuleViolation
+from .base.errors import RuleViolation
 from .kinds import Kind
 from .upgrade import blocks_of_days
 

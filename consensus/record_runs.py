@@ -14,10 +14,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
-from . import merkle
-from .errors import DecodeError
-from .hashing import HASH_BYTES, tagged_hash
-from .kv import MissingNode, Nodes
+from .base import merkle
+from .base.errors import DecodeError
+from .base.hashing import HASH_BYTES, tagged_hash
+from .base.kv import MissingNode, Nodes
 
 FAN: Final = 8
 """Runs of one level that become one of the next."""

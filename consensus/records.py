@@ -12,9 +12,9 @@ import struct
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from .errors import DecodeError
-from .hashing import HASH_BYTES
-from .merkle import Tree, inclusion_proof, leaf_hash, root
+from .base.errors import DecodeError
+from .base.hashing import HASH_BYTES
+from .base.merkle import Tree, inclusion_proof, leaf_hash, root
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -31,7 +31,7 @@ class Record:
     """One registered image."""
 
     pixel_hash: bytes
-    """32 bytes; see :func:`facechain.consensus.image.pixel_hash`."""
+    """32 bytes; see :func:`facechain.media.pixels.image.pixel_hash`."""
     file_hash: bytes
     """32 bytes; SHA-256 of the registered file."""
     generator_index: int

@@ -11,8 +11,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from .ed25519 import has_prime_order
-from .errors import RuleViolation
+from .base.ed25519 import has_prime_order
+from .base.errors import RuleViolation
 from .kinds import SEALING_ROLE, Role, RoleAction
 from .payloads import KeyRotate, RoleApproval, RoleProposal
 from .state import MAX_INTERVALS, FixedView, ProposalEntry, State, StateView
@@ -21,7 +21,7 @@ from .upgrade import blocks_of_days, has_second_rules
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from .kv import StateReader
+    from .base.kv import StateReader
     from .params import Params
     from .statement import Statement
 

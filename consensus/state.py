@@ -15,19 +15,20 @@ from functools import lru_cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from . import history, merkle, record_runs, sparse
-from .encoding import U8, U64, as_array, as_bytes, as_list, as_uint, pack, unpack
-from .errors import DecodeError
-from .hashing import sha256
+from . import record_runs
+from .base import history, merkle, sparse
+from .base.encoding import U8, U64, as_array, as_bytes, as_list, as_uint, pack, unpack
+from .base.errors import DecodeError
+from .base.hashing import sha256
+from .base.kv import Bucket, Overlay
 from .kinds import Kind, Role
-from .kv import Bucket, Overlay
 from .quota import AuthorDay
 from .upgrade import Schedule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from .kv import StateReader
+    from .base.kv import StateReader
 
 HASH_BYTES = 32
 OPEN_END = 2**64 - 1

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from .encoding import (
+from .base.encoding import (
     U16,
     U32,
     U64,
@@ -26,11 +26,11 @@ from .encoding import (
     packed_bytes_size,
     unpack,
 )
-from .errors import DecodeError
-from .hashing import sha256, tagged_hash
+from .base.errors import DecodeError
+from .base.hashing import sha256, tagged_hash
+from .base.signing import LedgerKey, Purpose, verify_signature
 from .kinds import Kind
 from .payloads import MAX_PAYLOAD_BYTES, AnyPayload, decode_payload
-from .signing import LedgerKey, Purpose, verify_signature
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -13,8 +13,8 @@ from collections.abc import Container
 from dataclasses import dataclass
 from typing import Final, Self
 
+from .base.errors import ConsensusError, DecodeError
 from .block import HEADER_VERSION
-from .errors import ConsensusError, DecodeError
 
 FIRST_VERSION: Final = HEADER_VERSION
 """In force until the administrators decide otherwise, in a network whose genesis names no later one."""

@@ -2,7 +2,7 @@
 
 Owns the order in which rules are checked, cheapest first. Each function is pure, checks and then
 raises one named rule. Temporary failures (a missing parent, a time that is too new) raise
-:class:`~facechain.consensus.errors.Temporary` and say nothing about the object itself.
+:class:`~facechain.consensus.base.errors.Temporary` and say nothing about the object itself.
 
 Source: ``docs/protocol.md``, section "Validity".
 """
@@ -15,15 +15,15 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Protocol
 
 from .apply import Checked, Transition
+from .base.ed25519 import check_public_key, has_prime_order
+from .base.errors import DecodeError, RuleViolation, Temporary
+from .base.hashing import sha256
+from .base.signing import Purpose, verify_signature
 from .block import Body, Header, SealedHeader
-from .ed25519 import check_public_key, has_prime_order
-from .errors import DecodeError, RuleViolation, Temporary
-from .hashing import sha256
 from .kinds import SEALING_ROLE, RoleAction
 from .params import MEDIAN_TIME_SPAN, Params, Retarget
 from .payloads import AnyPayload, ImageBatch, KeyRotate, RoleProposal
 from .retarget import asert_bits, fixed_bits
-from .signing import Purpose, verify_signature
 from .statement import ABSENT, BatchHeader, Statement, seed_commitment
 from .upgrade import SUPPORTED_VERSIONS, has_second_rules
 from .work import meets_target
@@ -31,7 +31,7 @@ from .work import meets_target
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
-    from .kv import Delta, StateReader
+    from .base.kv import Delta, StateReader
     from .record_runs import RunSource
     from .state import RoleEntry
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from .errors import DecodeError, RuleViolation
-from .hashing import HASH_BYTES
+from .base.errors import DecodeError, RuleViolation
+from .base.hashing import HASH_BYTES
 
 MAX_TARGET: Final = 2**256 - 1
 """Above every target: hashes are 256-bit numbers."""

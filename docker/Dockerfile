@@ -13,6 +13,7 @@ RUN python3 -m venv /opt/build && python3 -m venv /opt/facechain
 COPY pyproject.toml README.md LICENSE CHANGELOG.md ./
 COPY .layout ./.layout
 COPY consensus ./consensus
+COPY media ./media
 COPY node ./node
 COPY gan ./gan
 COPY cli ./cli

@@ -2,57 +2,18 @@
 
 from __future__ import annotations
 
+from ..media.errors import REFUSED, ExplainedError
+from ..media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
+from ..media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
+
 FAILED = 2
-USAGE = 3
-REFUSED = 5
 
-GOT_CHARACTERS_MAX = 300
-"""What was got is shown up to here: a file may hold anything."""
-
-
-class ProducerError(Exception):
-    """Base of everything the producer raises on purpose.
-
-    Args:
-        message: what went wrong, in one line.
-        expected: what would have been right.
-        got: what was there instead.
-        hint: what to do about it.
-    """
-
-    exit_code = USAGE
-    """What a command that ends with this error tells the shell."""
-
-    def __init__(self, message: str, *, expected: str = "", got: str = "", hint: str = "") -> None:
-        super().__init__(message)
-        self.message = message
-        self.expected = expected
-        self.got = got if len(got) <= GOT_CHARACTERS_MAX else got[:GOT_CHARACTERS_MAX] + "…"
-        self.hint = hint
-
-    def __str__(self) -> str:
-        return self.diagnostics()
-
-    def diagnostics(self) -> str:
-        """One line for people: `message: expected …, got …; hint`."""
-        pairs = (("expected", self.expected), ("got", self.got))
-        comparison = ", ".join(f"{word} {value}" for word, value in pairs if value)
-        line = ": ".join(part for part in (self.message, comparison) if part)
-        return "; ".join(part for part in (line, self.hint) if part)
+ProducerError = ExplainedError
+"""Base of everything the producer raises on purpose, including the errors of marking."""
 
 
 class DatasetError(ProducerError):
     """A data set is missing, empty, or holds something that is no image."""
-
-
-class ConfigError(ProducerError):
-    """A configuration value is unknown or out of range."""
-
-
-class MissingPackageError(ConfigError):
-    """An optional package is not installed; the hint says which extra installs it."""
-
-    exit_code = REFUSED
 
 
 class CheckpointError(ProducerError):
@@ -87,14 +48,6 @@ class StoreError(ProducerError):
 
 class BatchFolderError(ProducerError):
     """A produced batch folder cannot be written or is inconsistent."""
-
-
-class MarkError(ProducerError):
-    """A picture cannot be marked, or what it says of itself cannot be read."""
-
-
-class CertificateError(MarkError):
-    """A certificate, or its key, cannot sign marks."""
 
 
 class ReportError(ProducerError):

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from ..consensus.hashing import ZERO_HASH
+from ..consensus.base.hashing import ZERO_HASH
 from ..consensus.kinds import StageType
 from ..consensus.payloads import (
     MAX_KEY_BYTES,

@@ -14,17 +14,17 @@ from typing import Final, Self, cast
 
 from aiohttp import web
 
-from .api.context import CONTEXT, ApiConfig, ApiContext, context_of
-from .api.limits import SHUTDOWN_SECONDS
-from .api.manifest_index import ManifestIndex
-from .api.metrics import Metrics
+from .api.base.limits import SHUTDOWN_SECONDS
+from .api.base.manifest_index import ManifestIndex
+from .api.base.objects import ObjectFolder
+from .api.base.port import NodePort
+from .api.base.snapshot import SnapshotReader
+from .api.handlers.context import CONTEXT, ApiConfig, ApiContext, context_of
+from .api.handlers.metrics import Metrics
 from .api.middleware import answer
-from .api.objects import ObjectFolder
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
-from .api.port import NodePort
 from .api.routes import ROUTES
-from .api.snapshot import SnapshotReader
 from .api.stray_uploads import sweep_uploads
 from .explorer.frame import lost_as_page
 from .explorer.pages import add_pages

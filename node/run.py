@@ -17,7 +17,7 @@ from pathlib import Path
 
 from ..consensus.params import Genesis
 from .allocator import give_memory_back
-from .api.port import Registrar
+from .api.base.port import Registrar
 from .descriptors import raise_limit
 from .interpreter import settle_interpreter
 from .node_logs import reopen_log_files

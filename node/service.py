@@ -14,19 +14,19 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 
+from ..consensus.base.ed25519 import check_library
+from ..consensus.base.signing import LedgerKey, NodeKey
 from ..consensus.block import Block, SealedHeader
-from ..consensus.ed25519 import check_library
 from ..consensus.kinds import SEALING_ROLE
 from ..consensus.params import Genesis
-from ..consensus.signing import LedgerKey, NodeKey
 from ..consensus.statement import Statement
 from ..consensus.upgrade import SUPPORTED_VERSIONS
 from ..version import find_version
-from .api.access import AdminAccess
-from .api.context import ApiConfig
-from .api.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
-from .api.port import NodeStatus, PeerInfo, Registrar, StoreTrouble
-from .api.tokens import Tokens
+from .api.auth.access import AdminAccess
+from .api.auth.tokens import Tokens
+from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
+from .api.base.port import NodeStatus, PeerInfo, Registrar, StoreTrouble
+from .api.handlers.context import ApiConfig
 from .blocks.stored_block import whole
 from .chain.reorg_watch import ReorgWatch
 from .chain.runner import ChainRunner

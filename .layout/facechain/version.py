@@ -27,7 +27,7 @@ RELEASED: Final = "0.1.0"
 ARCHIVED: Final = "$Format:%ct %H %D$"
 """Time, hash and names of the commit: `git archive` writes them here."""
 
-_PACKAGED: Final = (".layout/facechain", "cli", "consensus", "gan", "node", "pyproject.toml")
+_PACKAGED: Final = (".layout/facechain", "cli", "consensus", "gan", "media", "node", "pyproject.toml")
 _COMMITS_READ: Final = 500
 """More than git can make in a second."""
 

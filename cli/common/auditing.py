@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.audit import Audit, audit_hash, audit_image
-from ...node.client.keeper import Keeper
+from ...node.client.auditing.audit import Audit, audit_hash, audit_image
+from ...node.client.auditing.trust_store import Keeper
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
 from .trusted_network import trusted_network
 
 if TYPE_CHECKING:
-    from ...node.client.api import NodeApi
+    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
@@ -22,8 +22,8 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
     Raises:
         CommandError: the subject cannot be read, or the node cannot be reached.
     """
-    from ...node.client.access import ask_node
-    from ...node.client.audited_image import open_image
+    from ...node.client.auditing.audited_image import open_image
+    from ...node.client.base.access import ask_node
 
     trusted, keeper = trusted_and_kept(trust_network, data_dir)
     digest = hash_unless_file(subject)
@@ -46,7 +46,7 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
     """Return the pixel hashes of a batch or group when its id was audited as if it were an image's hash; else nothing."""
-    from ...node.client.outbox import Outbox
+    from ...node.client.submitting.outbox import Outbox
 
     if found.image is not None:
         return ()
@@ -57,11 +57,11 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
 
 def _pixel_hashes(batch: bytes, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    from ...consensus.errors import DecodeError
+    from ...consensus.base.errors import DecodeError
     from ...consensus.payloads import ImageBatch
     from ...consensus.statement import Statement
-    from ...node.client.access import ask_node
-    from ...node.client.errors import NotFoundError
+    from ...node.client.base.access import ask_node
+    from ...node.client.base.errors import NotFoundError
 
     try:
         content = ask_node(api, data_dir, lambda client: client.statement_bytes(batch))

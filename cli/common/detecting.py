@@ -16,11 +16,11 @@ from ..errors import CommandError, ExitCode, UnreachableError, UsageError
 from .auditing import trusted_and_kept
 
 if TYPE_CHECKING:
-    from ...consensus.detection import Detection, Heard
-    from ...node.client.api import NodeApi
-    from ...node.client.audited_image import AuditedImage
-    from ...node.client.images import Registration
-    from ...node.client.keeper import Keeper
+    from ...media.marks.detection import Detection, Heard
+    from ...node.client.auditing.audited_image import AuditedImage
+    from ...node.client.auditing.trust_store import Keeper
+    from ...node.client.base.api import NodeApi
+    from ...node.client.base.images import Registration
     from ...node.settings.data_dir import DataDir
     from .watermarking import TrustMarkReader
 
@@ -46,8 +46,8 @@ def detect_each(
     data_dir: DataDir,
 ) -> None:
     """Ask about each picture and `tell` the answer; `roots` are certificates, in PEM, of authorities to trust."""
-    from ...node.client.access import ask_node
-    from ...node.client.threads import in_thread
+    from ...node.client.base.access import ask_node
+    from ...node.client.base.threads import in_thread
 
     trusted, keeper = trusted_and_kept(trust_network, data_dir)
 
@@ -62,8 +62,8 @@ def detect_each(
 
 def _each_picture(given: Iterable[Path]) -> Iterator[tuple[str, bytes | CommandError]]:
     """Yield name and bytes of each file, and of all pictures in a folder or archive, by the endings of their names."""
-    from ...consensus.picture import SUFFIXES
-    from ...node.client.asked import OTHER_SUFFIXES, holds_many
+    from ...media.pixels.picture import SUFFIXES
+    from ...node.client.auditing.asked import OTHER_SUFFIXES, holds_many
     from ...node.client.batch.opened import open_source
 
     endings = SUFFIXES | OTHER_SUFFIXES
@@ -97,7 +97,7 @@ class _Registry:
 
     async def hear_watermark(self, code: bytes | None, *, is_exact: bool, is_trustmark: bool) -> Heard:
         """Return which registration it has for the code of a watermark."""
-        from ...consensus.detection import hear_unknown_trustmark, hear_watermark
+        from ...media.marks.detection import hear_unknown_trustmark, hear_watermark
 
         found: Sequence[Registration] = ()
         if code is not None and not self.silence:
@@ -111,9 +111,9 @@ class _Registry:
 
     async def hear(self, image: AuditedImage) -> tuple[Heard, Heard]:
         """Return what it says of pixels and look."""
-        from ...consensus.detection import hear_no_registry, hear_registry
-        from ...consensus.outcome import Result
-        from ...node.client.audit import audit_image
+        from ...consensus.audit.outcome import Result
+        from ...media.marks.detection import hear_no_registry, hear_registry
+        from ...node.client.auditing.audit import audit_image
 
         if self.silence:
             return hear_no_registry(self.silence)
@@ -135,11 +135,11 @@ async def _detect(
     trustmarks: TrustMarkReader,
     registry: _Registry,
 ) -> Detected:
-    from ...consensus.detection import Finding, conclude
-    from ...consensus.watermark import read
-    from ...gan.marks.hearing import hear_marks
-    from ...node.client.audited_image import read_image
-    from ...node.client.threads import in_thread
+    from ...media.marks.detection import Finding, conclude
+    from ...media.marks.signals import hear_marks
+    from ...media.watermark import read
+    from ...node.client.auditing.audited_image import read_image
+    from ...node.client.base.threads import in_thread
 
     try:
         if isinstance(data, CommandError):

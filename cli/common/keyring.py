@@ -17,7 +17,7 @@ import click
 from ..errors import UsageError
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import KeyInfo
     from ...node.settings.data_dir import DataDir
 
@@ -81,7 +81,7 @@ def key_path(data_dir: DataDir, key: str) -> Path:
 
 def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey:
     """Return the private ledger key that `key` means; raises KeystoreError or TooOpen."""
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import read_key_file
 
     return read_key_file(key_path(data_dir, key), LedgerKey, passphrases.existing)
@@ -102,8 +102,8 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
 def public_key(data_dir: DataDir, text: str) -> bytes:
     """Return the public key that `text` means: 64 hex digits, or a key as in `key_path`."""
     if len(text) == PUBLIC_KEY_DIGITS:
-        from ...consensus.ed25519 import check_public_key
-        from ...consensus.errors import DecodeError
+        from ...consensus.base.ed25519 import check_public_key
+        from ...consensus.base.errors import DecodeError
 
         try:
             public = bytes.fromhex(text)

@@ -17,7 +17,7 @@ from ..errors import CommandError
 if TYPE_CHECKING:
     from ...consensus.records import Record
     from ...consensus.statement import BatchHeader
-    from ...node.client.api import NodeApi
+    from ...node.client.base.api import NodeApi
     from .watermarking import TrustMarkReader
 
 COPY_QUALITY: Final = 75
@@ -29,7 +29,7 @@ class LookedAt:
     """What one image carries."""
 
     manifest: dict[str, Any] | None
-    """As `gan.marks.reading` tells it."""
+    """As `media.marks.reading` tells it."""
     has_watermark: bool
     is_recovered: bool
     """The node gave its manifest back for a copy without marks."""
@@ -37,7 +37,7 @@ class LookedAt:
     @property
     def is_marked(self) -> bool:
         """Tell whether a signed manifest that holds says that it is synthetic."""
-        from ...consensus.detection import SYNTHETIC
+        from ...media.marks.detection import SYNTHETIC
 
         told = self.manifest
         return (
@@ -57,8 +57,8 @@ async def look_at_images(
     trustmarks: TrustMarkReader,
 ) -> AsyncIterator[LookedAt]:
     """Yield what each of these images carries; those that cannot be had are left out."""
-    from ...consensus.hashing import sha256
-    from ...node.client.threads import in_thread
+    from ...consensus.base.hashing import sha256
+    from ...node.client.base.threads import in_thread
 
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
     for record in records:
@@ -84,11 +84,11 @@ def _look(
     """Return the marks of an image, whether its watermark names its record, and a copy of it without marks."""
     from PIL import Image
 
-    from ...consensus.image import decode_image
-    from ...consensus.watermark import read
-    from ...consensus.watermark_code import split_code
-    from ...gan.errors import MarkError
-    from ...gan.marks.reading import read_marks
+    from ...media.errors import MarkError
+    from ...media.marks.reading import read_marks
+    from ...media.pixels.image import decode_image
+    from ...media.watermark import read
+    from ...media.watermark_code import split_code
 
     pixels = decode_image(data)
     copy = io.BytesIO()
@@ -115,8 +115,8 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
 
     Of a private batch, the chain has the hashes of the encrypted files, so that the pixels decide.
     """
-    from ...consensus.hashing import sha256
-    from ...consensus.image import ImageRejected, decode_image, pixel_hash
+    from ...consensus.base.hashing import sha256
+    from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
     from ...node.client.batch.opened import open_source
 
     wanted = {record.file_hash if is_public else record.pixel_hash: record.pixel_hash for record in records}

@@ -18,9 +18,9 @@ from ..errors import UsageError
 from .options import gathered
 
 if TYPE_CHECKING:
-    from ...gan.marks.manifest import Origin
-    from ...gan.marks.marker import Marker
-    from ...gan.marks.watermarking import Watermarks
+    from ...media.marks.manifest import Origin
+    from ...media.marks.marker import Marker
+    from ...media.marks.watermarking import Watermarks
     from ...node.settings.data_dir import DataDir
 
 CHAIN_FILE: Final = "chain.pem"
@@ -79,10 +79,10 @@ def open_marker(
     import c2pa  # noqa: F401 - named as missing before anything is read
     import iscc_lib  # noqa: F401 - same
 
-    from ...gan.marks.certificates import read_certificates, read_key
-    from ...gan.marks.marker import Marker
-    from ...gan.marks.signing import open_signer
-    from ...gan.marks.watermarking import OWN
+    from ...media.marks.certificates import read_certificates, read_key
+    from ...media.marks.marker import Marker
+    from ...media.marks.signing import open_signer
+    from ...media.marks.watermarking import OWN
     from ...node.keys.private_files import read_private_file
 
     chain, key_file = _files(options, data_dir)

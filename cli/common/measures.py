@@ -11,10 +11,10 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
-from ...gan.marks.watermark import LEAST_SIDE
+from ...media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
-    from ...consensus.story import Story
+    from ...consensus.audit.provenance import Story
     from .looked_at import LookedAt
 
 

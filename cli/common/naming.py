@@ -1,6 +1,6 @@
 """Names that administrators give to keys: whether one may be proposed or approved.
 
-Owns the comparison with the names that others have. How a name is written into a proposal is for `consensus.names`.
+Owns the comparison with the names that others have. How a name is written into a proposal is for `consensus.audit.names`.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 from ..errors import CheckFailedError, UsageError
 
 if TYPE_CHECKING:
-    from ...node.client.answers import Proposals, Roles
-    from ...node.client.api import NodeApi
+    from ...node.client.base.answers import Proposals, Roles
+    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
@@ -21,9 +21,9 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
     Raises:
         UsageError: the name is not allowed, or looks like that of another key; or the role is no new one.
     """
-    from ...consensus.errors import DecodeError
+    from ...consensus.audit.names import NAMED_ROLES, with_name
+    from ...consensus.base.errors import DecodeError
     from ...consensus.kinds import Role
-    from ...consensus.names import NAMED_ROLES, with_name
 
     if Role[role.upper()] not in NAMED_ROLES:
         raise UsageError("option --name", expected="a grant of the role producer or submitter", got=role)
@@ -57,7 +57,7 @@ def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
 
 
 def _ask(api: str, data_dir: DataDir) -> tuple[Roles, Proposals]:
-    from ...node.client.access import ask_node
+    from ...node.client.base.access import ask_node
 
     async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
         return await client.roles(None), await client.proposals()
@@ -67,7 +67,7 @@ def _ask(api: str, data_dir: DataDir) -> tuple[Roles, Proposals]:
 
 def _taken(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
     """Return the name of another key that looks like this one; with proposals, also one that waits."""
-    from ...consensus.names import alike
+    from ...consensus.audit.names import alike
 
     known = [(entry.key, entry.name) for entry in roles.entries]
     known += [] if proposals is None else [(item.subject, item.name) for item in proposals.entries]

@@ -21,8 +21,8 @@ from .output import facts
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-    from ...consensus.signing import LedgerKey
-    from ...node.client.api import NodeApi
+    from ...consensus.base.signing import LedgerKey
+    from ...node.client.base.api import NodeApi
     from ...node.client.viewing import OpenedImage
 
 Opener: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
@@ -97,7 +97,7 @@ async def fetch_images(
 
 async def _find(client: NodeApi, subject: str, network_id: bytes) -> tuple[SealedBatch, range]:
     """Return the batch that is meant, and the numbers of the images in it."""
-    from ...node.client.audited_image import open_image
+    from ...node.client.auditing.audited_image import open_image
 
     digest = hash_unless_file(subject)
     if digest is not None:
@@ -118,7 +118,7 @@ async def _find(client: NodeApi, subject: str, network_id: bytes) -> tuple[Seale
 
 
 async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, network_id: bytes) -> bytes:
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
 
     if isinstance(opener, bytes):
         return opener

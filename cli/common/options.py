@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from ...node.client.address import DEFAULT_API
+from ...node.client.base.address import DEFAULT_API
 from ...node.settings.data_dir import DataDir, default_data_dir
 
 DEFAULT_WAIT_SECONDS: Final = 300.0

@@ -11,17 +11,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from ...consensus.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
-from ...node.api.limits import RETRY_AFTER_SECONDS
-from ...node.api.problems import RULE_STATUS, ApiProblem
+from ...media.files.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
+from ...node.api.base.limits import RETRY_AFTER_SECONDS
+from ...node.api.base.problems import RULE_STATUS, ApiProblem
 from ...node.client.asynchronous import AsyncNodeClient
+from ...node.client.base.errors import ClientError, UsageError
+from ...node.client.base.http import NodeRefused
+from ...node.client.base.threads import in_thread
 from ...node.client.batch.opened import ARCHIVE_STARTS
-from ...node.client.errors import ClientError, UsageError
-from ...node.client.http import NodeRefused
-from ...node.client.threads import in_thread
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28

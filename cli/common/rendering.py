@@ -21,7 +21,7 @@ from .producer_options import device_option
 from .watermarking import TrustMarkReader, trustmark_models_option
 
 if TYPE_CHECKING:
-    from ...consensus.story import Story
+    from ...consensus.audit.provenance import Story
     from ...gan.faces.generation import Renderer
     from ...node.settings.data_dir import DataDir
 
@@ -68,8 +68,8 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
     Raises:
         CommandError: the registration does not say how, or the model or the seed is not at hand.
     """
-    from ...consensus.image import decode_image, pixel_hash
     from ...consensus.statement import ABSENT
+    from ...media.pixels.image import decode_image, pixel_hash
 
     header = story.header
     if story.model is None:
@@ -78,8 +78,8 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
         _missing("a registration that names its seed", "none")
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
 
-    from ...consensus.watermark_code import watermark_code
     from ...gan.faces.generation import encode_png
+    from ...media.watermark_code import watermark_code
 
     index = story.record.generator_index
     code = watermark_code(seed, index)
@@ -94,9 +94,9 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
 
 def _watermarked(image: Any, code: bytes, models: Path | None) -> Iterator[Any]:
     """Yield an image with a watermark of each kind that it can carry and that can be set here."""
-    from ...gan.errors import MarkError
-    from ...gan.marks.trustmark import LEAST_SIDE
-    from ...gan.marks.watermarking import embed_in
+    from ...media.errors import MarkError
+    from ...media.marks.trustmark import LEAST_SIDE
+    from ...media.marks.watermarking import embed_in
 
     with suppress(MarkError):
         yield embed_in(image, code)
@@ -144,7 +144,7 @@ def _seed(story: Story, given: str | None, *, api: str, data_dir: DataDir) -> by
 def _published_seed(batch: bytes, *, api: str, data_dir: DataDir) -> bytes | None:
     from ...consensus.payloads import ImageBatch
     from ...consensus.statement import Statement
-    from ...node.client.access import ask_node
+    from ...node.client.base.access import ask_node
 
     content = ask_node(api, data_dir, lambda client: client.statement_bytes(batch))
     payload = Statement.decode(content).decode_payload()

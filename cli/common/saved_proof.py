@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...node.client.audit import portable_proof
+from ...node.client.auditing.audit import portable_proof
 from ..errors import NotFoundError, RefusedError
 from .auditing import trusted_and_kept
 from .output import say
@@ -12,15 +12,15 @@ from .output import say
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from ...consensus.judged_absence import JudgedAbsence
-    from ...node.client.api import NodeApi
-    from ...node.client.audit import Audit
+    from ...consensus.audit.judged_absence import JudgedAbsence
+    from ...node.client.auditing.audit import Audit
+    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
 def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir) -> None:
     """Write the proof of an answer, if there is one, and say so."""
-    from ...node.client.access import ask_node
+    from ...node.client.base.access import ask_node
 
     if not found.claims:
         _write_absence(found, path, trust_network=trust_network, api=api, data_dir=data_dir)
@@ -37,8 +37,8 @@ def _write_absence(
     found: Audit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir
 ) -> None:
     """Write a proof that the pixels are not registered; a node that has none leaves the answer as it is."""
-    from ...node.client.absence import fetch_absence
-    from ...node.client.access import ask_node
+    from ...node.client.auditing.absence import fetch_absence
+    from ...node.client.base.access import ask_node
 
     pixel_hash = found.digest if found.image is None else found.image.pixel_hash
     if pixel_hash is None:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...node.client.authoring import Author, known_network
+from ...node.client.submitting.authoring import Author, known_network
 from .keyring import open_key
 from .output import emit, facts
 from .submitting import bars
 
 if TYPE_CHECKING:
+    from ...consensus.base.signing import LedgerKey
     from ...consensus.kinds import Kind
     from ...consensus.payloads import AnyPayload
-    from ...consensus.signing import LedgerKey
-    from ...node.client.answers import StatementStatus
+    from ...node.client.base.answers import StatementStatus
     from ...node.settings.data_dir import DataDir
     from .keyring import Passphrases
 
@@ -51,7 +51,7 @@ def say_and_report(
     author: LedgerKey | None = None,
 ) -> None:
     """Sign a statement, hand it in and print its receipt. `author`: the key, where it is open already."""
-    from ...node.client.access import ask_node
+    from ...node.client.base.access import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)
     speaker = Author(key=opened, network_id=known_network(data_dir))

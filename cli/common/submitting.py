@@ -17,10 +17,10 @@ from .options import gathered
 from .output import say
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
     from ...node.client.batch.folder import BatchFolder
-    from ...node.client.outbox import Group, Outbox
-    from ...node.client.submission import SubmissionReceipt
+    from ...node.client.submitting.outbox import Group, Outbox
+    from ...node.client.submitting.submission import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
 
 Progress = Callable[[str, int, int], None]
@@ -67,10 +67,10 @@ def submit_batch_folder(
         BatchRejected: the batch is not what it should be.
         CommandError: as in the exit codes of the command; the batch is then in the outbox.
     """
-    from ...node.client.authoring import known_network
     from ...node.client.batch.sealing import sealed_records
-    from ...node.client.outbox import Outbox
-    from ...node.client.submission import make_draft
+    from ...node.client.submitting.authoring import known_network
+    from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.submission import make_draft
 
     with bars() as progress:
         folder = read_folder(path, progress, skip_damaged=skip_damaged)
@@ -135,9 +135,9 @@ def deliver(
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
     """Take a batch from the outbox to the node; see `submit_batch_folder`. `author`: the key, where it is open already."""
-    from ...node.client.access import ask_node
-    from ...node.client.api import NodeApi
-    from ...node.client.delivery import Delivery, kept_in_outbox
+    from ...node.client.base.access import ask_node
+    from ...node.client.base.api import NodeApi
+    from ...node.client.submitting.delivery import Delivery, kept_in_outbox
 
     started: list[Delivery] = []
 

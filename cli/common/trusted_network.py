@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.authoring import known_network
+from ...node.client.submitting.authoring import known_network
 from .hexadecimal import hash_unless_file
 
 if TYPE_CHECKING:

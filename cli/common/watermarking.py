@@ -17,9 +17,9 @@ from .options import gathered
 from .output import say
 
 if TYPE_CHECKING:
-    from ...consensus.image import Pixels
-    from ...gan.marks.trustmark import TrustMarks
-    from ...gan.marks.watermarking import Watermarks
+    from ...media.marks.trustmark import TrustMarks
+    from ...media.marks.watermarking import Watermarks
+    from ...media.pixels.image import Pixels
 
 OPTION: Final = "--watermark"
 OWN: Final = "facechain"
@@ -72,8 +72,8 @@ class WatermarkChoice:
 
     def open(self) -> Watermarks | None:
         """Return the kind that was asked for; an error says what it lacks."""
-        from ...gan.marks.trustmark import open_trustmarks
-        from ...gan.marks.watermarking import OwnWatermarks
+        from ...media.marks.trustmark import open_trustmarks
+        from ...media.marks.watermarking import OwnWatermarks
 
         if self.watermark == TRUSTMARK:
             return open_trustmarks(self.trustmark_models)
@@ -113,8 +113,9 @@ class TrustMarkReader:
 
     def open(self) -> TrustMarks | None:
         """Load package and models when they are first needed."""
-        from ...gan.errors import MarkError, MissingPackageError
-        from ...gan.marks.trustmark import open_trustmarks
+        from ...gan.errors import MissingPackageError
+        from ...media.errors import MarkError
+        from ...media.marks.trustmark import open_trustmarks
 
         if not self._is_open:
             self._is_open = True
@@ -126,7 +127,7 @@ class TrustMarkReader:
 
     def read(self, pixels: Pixels) -> bytes | None:
         """Return the 8 bytes of a picture's TrustMark; small pictures are not looked at."""
-        from ...consensus.watermark.reading import READABLE_SIDE
+        from ...media.watermark.reading import READABLE_SIDE
 
         kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None
         return None if kind is None else kind.read(pixels)

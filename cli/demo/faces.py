@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from ...node.client.answers import Fields
-from ...node.client.api import NodeApi
+from ...node.client.base.answers import Fields
+from ...node.client.base.api import NodeApi
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -63,7 +63,7 @@ class ChainClient(NodeApi):
 
 def files_by_pixel_hash(batch: Path) -> dict[bytes, Path]:
     """Return the images of a batch folder in order, by hashes that are computed from their pixels."""
-    from ...consensus.image import decode_image, pixel_hash
+    from ...media.pixels.image import decode_image, pixel_hash
 
     files = sorted((batch / IMAGES_FOLDER).iterdir())
     return {pixel_hash(decode_image(path.read_bytes())): path for path in files}

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from ...node.client.audit import Result
+from ...node.client.auditing.audit import Result
 from .audit import verdict_lines
 
 if TYPE_CHECKING:
-    from ...consensus.judged_absence import JudgedAbsence
+    from ...consensus.audit.judged_absence import JudgedAbsence
 
 
 def absence_json(found: JudgedAbsence) -> dict[str, Any]:
@@ -35,7 +35,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
 
 def absence_lines(found: JudgedAbsence) -> list[str]:
     """Return the answer for people."""
-    from ...consensus.search import moment
+    from ...consensus.audit.search import moment
 
     word = Result(found.result.value).value.upper().replace("-", " ")
     as_of = f"the block is of {moment(found.time_ms)}; what came later, the proof does not know"

@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
-from ...node.client.audit import Audit, Claim, Result
+from ...node.client.auditing.audit import Audit, Claim, Result
 from ..common.output import columns, facts
 from .audit_privacy import privacy_line
 
 if TYPE_CHECKING:
+    from ...consensus.audit.proofs import Verdict
+    from ...consensus.audit.provenance import StageFact, Story
     from ...consensus.payloads import Stage
-    from ...consensus.proofs import Verdict
-    from ...consensus.story import StageFact, Story
 
 LOOK_BITS: Final = 256
 NONE: Final = "none"
@@ -80,7 +80,7 @@ def audit_json(audit: Audit) -> dict[str, Any]:
 
 
 def _match_json(audit: Audit) -> dict[str, Any] | None:
-    from ...consensus.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+    from ...media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 
     likeness = audit.likeness
     if likeness is None:
@@ -210,7 +210,7 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
 
 
 def _match_lines(audit: Audit) -> Iterator[str]:
-    from ...consensus.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+    from ...media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 
     likeness = audit.likeness
     if likeness is None:
@@ -245,8 +245,8 @@ def _claim_row(claim: Claim) -> tuple[str, str, str]:
 
 
 def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:
-    from ...consensus.judgement import Voucher
-    from ...consensus.search import moment
+    from ...consensus.audit.judgement import Voucher
+    from ...consensus.audit.search import moment
 
     if claim.judged is not None:
         words = {
@@ -259,9 +259,9 @@ def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:
 
 
 def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
+    from ...consensus.audit.search import moment
     from ...consensus.kinds import StageType
     from ...consensus.records import NO_CLUSTER
-    from ...consensus.search import moment
 
     record, header = story.record, story.header
     yield "who", f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex()

@@ -16,7 +16,7 @@ from ..errors import UsageError
 from .audit_rows import Row, cell, csv_heading, csv_line, json_line, row_of, shown
 
 if TYPE_CHECKING:
-    from ...node.client.many import Audited
+    from ...node.client.auditing.many import Audited
 
 CSV_SUFFIX: Final = ".csv"
 JSON_START: Final = '{"subject": '

@@ -14,11 +14,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from ...node.client.errors import ExitCode
+from ...node.client.base.errors import ExitCode
 from .audit import audit_json, headline
 
 if TYPE_CHECKING:
-    from ...node.client.many import Audited
+    from ...node.client.auditing.many import Audited
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"

@@ -12,9 +12,9 @@ from ..common.output import facts
 from ..errors import CheckFailedError, ExitCode
 
 if TYPE_CHECKING:
-    from ...consensus.light import LightClient
-    from ...consensus.proof_files import RoleFile, RoleVerdict
-    from ...node.client.header_chain import HeaderChain
+    from ...consensus.audit.light import LightClient
+    from ...consensus.audit.proof_files import RoleFile, RoleVerdict
+    from ...node.client.auditing.header_chain import HeaderChain
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,9 +112,9 @@ def judge(
     Raises:
         CheckFailedError: it does not hold, or does not reach the height.
     """
-    from ...consensus.errors import ConsensusError
-    from ...consensus.light import LightClient
-    from ...consensus.proof_files import verify_role_file
+    from ...consensus.audit.light import LightClient
+    from ...consensus.audit.proof_files import verify_role_file
+    from ...consensus.base.errors import ConsensusError
 
     anchor = file.proof.anchor
     asked = anchor.height if height is None else height

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from ..common.output import columns, facts
 
 if TYPE_CHECKING:
-    from ...node.client.submission import SubmissionReceipt
+    from ...node.client.submitting.submission import SubmissionReceipt
 
 
 def receipt_lines(receipt: SubmissionReceipt) -> list[str]:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from ..errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
-    from ...node.client.api import NodeApi
+    from ...node.client.base.api import NodeApi
     from .node_view import NodeView
 
 ASK_SECONDS: Final = 5.0
@@ -92,7 +92,7 @@ def _tips(views: Sequence[NodeView]) -> tuple[Tip, ...]:
 
 async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
     """Put each tip on a branch of more work where it is one of its blocks, else let it begin one."""
-    from ...node.client.api import NodeApi
+    from ...node.client.base.api import NodeApi
 
     found: list[Branch] = []
     async with AsyncExitStack() as stack:
@@ -161,7 +161,7 @@ class Agreement:
 
 
 async def _holds(url: str, goal: Tip) -> bool:
-    from ...node.client.api import NodeApi
+    from ...node.client.base.api import NodeApi
 
     async with NodeApi(url, request_seconds=ASK_SECONDS) as client:
         try:

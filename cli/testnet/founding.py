@@ -18,8 +18,8 @@ from .record import RECORD_FILE, NetworkRecord, NodeRecord, node_names
 from .topology import DEFAULT_DEGREE, Topology, links
 
 if TYPE_CHECKING:
+    from ...consensus.base.signing import LedgerKey
     from ...consensus.params import Genesis
-    from ...consensus.signing import LedgerKey
     from ...node.settings.genesis_file import GenesisDocument
 
 NETWORK_NAME: Final = "testnet"
@@ -107,7 +107,7 @@ def _occupied(root: Path) -> RefusedError:
 def _new_key() -> LedgerKey:
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
 
     return LedgerKey(Ed25519PrivateKey.generate())
 
@@ -115,7 +115,7 @@ def _new_key() -> LedgerKey:
 def _genesis(keys: Mapping[str, LedgerKey], sealing: Mapping[str, LedgerKey]) -> Genesis:
     from ...consensus.kinds import Role
     from ...consensus.params import Genesis, Grant
-    from ..common.network_presets import DEFAULT_VERSION, PRESETS
+    from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
 
     producers = sorted({key.public for key in (keys[PRODUCER], *sealing.values())})
     submitters = sorted(keys[name].public for name in (PRODUCER, SUBMITTER))
@@ -142,7 +142,7 @@ def _write(
 
     Every node also takes the named tokens that the person makes in the wallet.
     """
-    from ...node.api.token import load_or_create_token
+    from ...node.api.auth.token import load_or_create_token
     from ...node.keys.keystore import Keystore
     from ...node.keys.private_files import create_private_file, make_private_directory
     from ...node.settings.genesis_file import write_document

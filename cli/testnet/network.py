@@ -238,7 +238,7 @@ class TrialNetwork:
         return tuple(await asyncio.gather(*(self._look_at(node) for node in self.nodes)))
 
     async def _look_at(self, node: NodeRecord) -> NodeView:
-        from ...node.client.api import NodeApi
+        from ...node.client.base.api import NodeApi
 
         is_running, status = self.runs(node.name), None
         if is_running and node.url is not None:

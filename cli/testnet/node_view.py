@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from ...node.client.answers import NodeStatus
+    from ...node.client.base.answers import NodeStatus
     from .record import NodeRecord
 
 

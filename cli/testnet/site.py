@@ -90,8 +90,8 @@ async def _keep_out(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
 
 
 async def _keep_out_at(node: NodeRecord, keys: set[str], token: str) -> None:
-    from ...node.api.limits import BAN_SECONDS_MAX
-    from ...node.client.api import NodeApi
+    from ...node.api.base.limits import BAN_SECONDS_MAX
+    from ...node.client.base.api import NodeApi
 
     if node.url is None:
         return

@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ...consensus.image import Pixels as DecodedImage
-from ...consensus.image import pixel_hash
-from ...consensus.perceptual import perceptual_hashes
 from ...consensus.records import Record, Records
+from ...media.pixels.image import Pixels as DecodedImage
+from ...media.pixels.image import pixel_hash
+from ...media.pixels.perceptual import perceptual_hashes
 from ..data.datasets import Pixels
 from ..documents import canonical_json
 from ..errors import BatchFolderError

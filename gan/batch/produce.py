@@ -14,13 +14,13 @@ from threading import Thread
 from typing import TypeVar
 
 from ...consensus.kinds import StageType
-from ...consensus.watermark_code import watermark_code
+from ...media.errors import MarkError
+from ...media.marks.watermarking import Watermarks, embed_in
+from ...media.watermark_code import watermark_code
 from ..clusters.clustering import WITHHELD, Clustering, SmallClusters, cluster_images
 from ..clusters.files import write_clustering
 from ..device import Device
-from ..errors import MarkError
 from ..faces.generation import Renderer, image_name
-from ..marks.watermarking import Watermarks, embed_in
 from ..model.checkpoints import LoadedGenerator
 from ..stages import StageRecord, find_label
 from .engine import Engine, LocalEngine, MarkingEngine

@@ -13,8 +13,8 @@ from pathlib import Path, PurePosixPath
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
-from ...consensus.picture import SUFFIXES
+from ...media.files.archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
+from ...media.pixels.picture import SUFFIXES
 from ..errors import DatasetError
 from .census import Census
 from .files import MAX_ENTRY_BYTES, list_files

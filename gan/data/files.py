@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
-from ...consensus.archive import (
+from ...media.files.archive import (
     MAX_NESTED_BYTES,
     MAX_NESTING,
     NESTED_MEMORY_BYTES,
@@ -26,7 +26,7 @@ from ...consensus.archive import (
     open_member,
     open_zip,
 )
-from ...consensus.file_names import is_litter
+from ...media.files.file_names import is_litter
 from ..errors import DatasetError
 from .census import LINKED, SPECIAL, SYSTEM, Census
 

@@ -13,7 +13,7 @@ from typing import Final
 
 import numpy as np
 
-from ...consensus.file_names import same_name
+from ...media.files.file_names import same_name
 from .pictures import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8

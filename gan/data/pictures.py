@@ -17,7 +17,7 @@ from PIL import Image, ImageChops
 from PIL.JpegImagePlugin import get_sampling
 from PIL.TiffImagePlugin import BITSPERSAMPLE, IMAGEWIDTH, ROWSPERSTRIP, TILELENGTH, TILEWIDTH, TiffImageFile
 
-from ...consensus.picture import (
+from ...media.pixels.picture import (
     ORIENTATION,
     TURNS,
     PictureUnreadable,

@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
-from ...consensus.file_names import same_name
+from ...media.files.file_names import same_name
 
 Value = TypeVar("Value", bound=Hashable)
 

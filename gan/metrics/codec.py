@@ -7,9 +7,9 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from typing import TypeVar
 
-from ...consensus.image import Pixels as DecodedImage
-from ...consensus.image import decode_image, pixel_hash
 from ...consensus.records import Record, Records
+from ...media.pixels.image import Pixels as DecodedImage
+from ...media.pixels.image import decode_image, pixel_hash
 from ..data.datasets import Pixels
 from ..faces.generation import describe_object, encode_png
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from ...consensus.hashing import tagged_hash
+from ...consensus.base.hashing import tagged_hash
 from ...consensus.latent import OFFSET, SCALE, SEED_BYTES, UNIFORMS_PER_VALUE, latent_stream
 from ..errors import ConfigError
 

@@ -12,19 +12,19 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from ...consensus.errors import ConsensusError
+from ...consensus.base.errors import ConsensusError
 from ..chain.runner import StorePaused
 from ..store.errors import StoreError
 from ..wire.limits import MAX_HTTP_BODY_BYTES
-from .access import token_required
-from .caching import unless_known
-from .context import SECURITY_HEADERS, ApiContext, context_of
-from .limits import RETRY_AFTER_SECONDS
-from .problems import ApiProblem, problem_of
+from .auth.access import token_required
+from .auth.token import carries_token
+from .auth.tokens import Scope
+from .base.caching import unless_known
+from .base.limits import RETRY_AFTER_SECONDS
+from .base.problems import ApiProblem, problem_of
+from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
+from .handlers.sharing import share
 from .routes import ROUTES, Access
-from .sharing import share
-from .token import carries_token
-from .tokens import Scope
 
 _log = logging.getLogger(__name__)
 

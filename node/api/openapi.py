@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ...consensus.kinds import Role
 from .answers import ANSWERS, COMPONENTS
-from .problems import PROBLEM_MEDIA_TYPE
+from .base.problems import PROBLEM_MEDIA_TYPE
 from .routes import JSON, ROUTES, Access, Query, Route
 
 OPENAPI_VERSION: Final = "3.1.0"

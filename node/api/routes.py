@@ -14,17 +14,7 @@ from typing import Final
 from aiohttp import web
 
 from ..wire.limits import BAN_SECONDS
-from . import image_handlers as images
-from . import object_handlers as many
-from . import peer_handlers as peers
-from . import proof_handlers as proofs
-from . import read_handlers as read
-from . import registry_handlers as registry
-from . import soft_bindings as bindings
-from . import write_handlers as write
-from .binding_values import ALGORITHMS
-from .event_stream import get_events
-from .limits import (
+from .base.limits import (
     BAN_SECONDS_MAX,
     BLOCKS_PER_PAGE_MAX,
     HASHES_LOOKED_UP_MAX,
@@ -33,6 +23,16 @@ from .limits import (
     LOOKS_FOUND_MAX,
     STAGES_PER_PAGE_MAX,
 )
+from .handlers import image_handlers as images
+from .handlers import object_handlers as many
+from .handlers import peer_handlers as peers
+from .handlers import proof_handlers as proofs
+from .handlers import read_handlers as read
+from .handlers import registry_handlers as registry
+from .handlers import soft_bindings as bindings
+from .handlers import write_handlers as write
+from .handlers.binding_values import ALGORITHMS
+from .handlers.event_stream import get_events
 from .views.registry import STEPS
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]

@@ -13,9 +13,9 @@ from itertools import cycle
 from typing import Final
 
 from ...consensus.payloads import ImageBatch
-from .context import ApiContext
-from .objects import ObjectFolder
-from .snapshot import Snapshot
+from .base.objects import ObjectFolder
+from .base.snapshot import Snapshot
+from .handlers.context import ApiContext
 
 log = logging.getLogger(__name__)
 

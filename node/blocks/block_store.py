@@ -11,9 +11,9 @@ from itertools import groupby
 from operator import attrgetter
 
 from ...consensus.apply import Checked
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.kv import Delta
 from ...consensus.block import Block, SealedHeader
-from ...consensus.errors import ConsensusError
-from ...consensus.kv import Delta
 from ..store.port import Reader, Writer
 from ..store.schema import Table
 from .damage import StoreDamaged

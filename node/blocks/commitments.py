@@ -13,7 +13,7 @@ from typing import Final
 
 from ...consensus.records import RECORD_BYTES, Records
 from ...consensus.statement import ABSENT
-from ...consensus.watermark_code import COMMITMENT_BYTES, split_code
+from ...media.watermark_code import COMMITMENT_BYTES, split_code
 from .index import ChainReader, Place
 
 INDEX_AT: Final = 64

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from ...consensus.apply import Checked
+from ...consensus.base.errors import DecodeError
 from ...consensus.block import Body, SealedHeader
-from ...consensus.errors import DecodeError
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
 from ...consensus.records import Records

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.perceptual import HASH_BYTES
+from ...media.pixels.perceptual import HASH_BYTES
 from .index import Place, RecordPlace
 
 if TYPE_CHECKING:

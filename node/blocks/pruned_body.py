@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from ...consensus.base.encoding import as_array, as_bytes, as_list, as_uint, pack, unpack
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import sha256
 from ...consensus.block import Body, body_root
-from ...consensus.encoding import as_array, as_bytes, as_list, as_uint, pack, unpack
-from ...consensus.errors import DecodeError
-from ...consensus.hashing import sha256
 from ...consensus.kinds import Kind
 from ...consensus.statement import Statement, StatementHeader
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import count
 
-from ...consensus.hashing import HASH_BYTES
+from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Checkpoint, RoleProposal
 from ...consensus.state import ENDORSEMENTS_PREFIX, ProposalEntry, endorsement_key, proposal_key

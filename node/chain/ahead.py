@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.errors import ConsensusError
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.kv import MissingNode, Overlay
 from ...consensus.header_node import HeaderNode, child_node
-from ...consensus.kv import MissingNode, Overlay
 from ...consensus.state import StateView
 from ...consensus.validation import earliest_time
 from ..blocks.index import ChainReader

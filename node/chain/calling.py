@@ -7,8 +7,8 @@ which a quorum vouched before, nor go deeper than its operator allows: then it s
 
 from __future__ import annotations
 
+from ...consensus.base.errors import RuleViolation
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.errors import RuleViolation
 from ..protocol.sync_peer import Call
 from .votes import BlockPlace
 

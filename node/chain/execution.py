@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
 from ...consensus.chain import HeaderNode, ReorgPlan
-from ...consensus.errors import RuleViolation
 from ...consensus.params import Params
 from ...consensus.state import StateView
 from ...consensus.statement import Statement

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import Final
 
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.hashing import HASH_BYTES, sha256
 from ...consensus.block import HEADER_BYTES, SEALED_HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.errors import ConsensusError
-from ...consensus.hashing import HASH_BYTES, sha256
 from ...consensus.header_node import Past
 from ..blocks.index import HEADER_FLAG_BODY, HEADER_FLAG_INVALID
 from ..store.port import Reader

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ...consensus.apply import Checked
-from ...consensus.errors import DecodeError, RuleViolation
+from ...consensus.base.errors import DecodeError, RuleViolation
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..blocks.index import references

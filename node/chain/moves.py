@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
-from ...consensus.errors import ConsensusError
 from ..blocks.stored_block import HeldBodies, ReadBlock
 from .update import ChainUpdate
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
+from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.block import HEADER_BYTES, unpack_header
 from ...consensus.chain import BlockTree
-from ...consensus.hashing import HASH_BYTES
 from ...consensus.header_node import PastNode
 from ...consensus.work import block_work
 from ..blocks.damage import RowDamaged, StoreDamaged

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
+from ...consensus.base.kv import StateReader
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.kv import StateReader
 from ...consensus.params import Params
 from ...consensus.state import StateView
 from ..blocks.block_store import stored_block

@@ -21,8 +21,8 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
 
+from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block, SealedHeader
-from ...consensus.errors import ConsensusError, RuleViolation
 from ...consensus.state import FixedView
 from ...consensus.statement import Statement
 from ..mempool import Drop, DurableMempool, MempoolLimits, Submission, Tip

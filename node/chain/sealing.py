@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from ...consensus.base.errors import RuleViolation
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.errors import RuleViolation
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.state import StateView
 from ...consensus.validation import check_producer

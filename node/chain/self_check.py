@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.kv import Delta, MissingNode
 from ...consensus.block import Body
 from ...consensus.chain import HeaderNode
-from ...consensus.errors import ConsensusError
-from ...consensus.kv import Delta, MissingNode
 from ...consensus.params import Genesis
 from ...consensus.state import StateView, state_root, sub_roots
 from ..blocks.index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader

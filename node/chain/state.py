@@ -20,9 +20,9 @@ from functools import partial
 from types import MappingProxyType
 
 from ...consensus.apply import genesis_block
+from ...consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
-from ...consensus.errors import ConsensusError, RuleViolation, Temporary
 from ...consensus.params import Genesis, Params
 from ...consensus.state import StateView
 from ...consensus.statement import Statement

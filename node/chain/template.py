@@ -10,10 +10,10 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
 from ...consensus.apply import Transition
+from ...consensus.base.errors import RuleViolation
+from ...consensus.base.kv import Overlay, StateReader
 from ...consensus.block import Body, Header
-from ...consensus.errors import RuleViolation
 from ...consensus.kinds import SEALING_ROLE
-from ...consensus.kv import Overlay, StateReader
 from ...consensus.params import Params
 from ...consensus.record_runs import RunSource
 from ...consensus.statement import Statement

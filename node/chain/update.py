@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
 from ...consensus.chain import HeaderNode
-from ...consensus.errors import ConsensusError
 from ...consensus.statement import Statement
 from ...consensus.upgrade import Schedule
 

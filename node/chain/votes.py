@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ...consensus.errors import ConsensusError
+from ...consensus.base.errors import ConsensusError
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Checkpoint
 from ...consensus.state import StateView

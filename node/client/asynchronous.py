@@ -16,31 +16,31 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from ..settings.data_dir import DataDir
-from .access import api_token
-from .address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
-from .api import NodeApi
-from .asked import each_asked, read_digest
-from .audit import audit_hash, audit_image
-from .audited_image import AuditedImage, open_image, read_image
-from .authoring import known_network
-from .errors import CheckFailedError, UsageError
-from .events import follow
-from .keeper import Keeper
-from .many import audit_each
-from .outbox import Outbox
-from .threads import in_thread
+from .auditing.asked import each_asked, read_digest
+from .auditing.audit import audit_hash, audit_image
+from .auditing.audited_image import AuditedImage, open_image, read_image
+from .auditing.many import audit_each
+from .auditing.trust_store import Keeper
+from .base.access import api_token
+from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from .base.api import NodeApi
+from .base.errors import CheckFailedError, UsageError
+from .base.events import follow
+from .base.threads import in_thread
+from .submitting.authoring import known_network
+from .submitting.outbox import Outbox
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
-    from .answers import NodeStatus
-    from .asked import Given
-    from .audit import Audit
+    from ...consensus.base.signing import LedgerKey
+    from .auditing.asked import Given
+    from .auditing.audit import Audit
+    from .auditing.many import Audited
+    from .base.answers import NodeStatus
+    from .base.events import Event
+    from .base.images import Registration
     from .batch.folder import BatchFolder
-    from .delivery import Progress
-    from .events import Event
-    from .images import Registration
-    from .many import Audited
-    from .submission import SubmissionReceipt
+    from .submitting.delivery import Progress
+    from .submitting.submission import SubmissionReceipt
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -172,8 +172,8 @@ class AsyncNodeClient:
             on_progress: called with the step, what is done and how much there is; in another thread while images are read.
         """
         from .batch.sealing import sealed_records
-        from .delivery import Delivery
-        from .submission import make_draft
+        from .submitting.delivery import Delivery
+        from .submitting.submission import make_draft
 
         folder = await in_thread(_read_batch, images, on_progress, skip_damaged)
         draft = make_draft(
@@ -264,7 +264,7 @@ def _read_batch(images: Images, on_progress: Progress, skip_damaged: bool) -> Ba
 
 def _network_id(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
     """Return the network that counts, None when nothing names one."""
-    from ...consensus.errors import DecodeError
+    from ...consensus.base.errors import DecodeError
     from ..settings.genesis_file import read_genesis
 
     if isinstance(named, str):

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .errors import NotFoundError, RefusedError, UsageError
+from .base.errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
 
 
 def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
@@ -19,7 +19,7 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
         UsageError: it is no key file, or has a passphrase and none was given.
         RefusedError: another passphrase, a node's key, or a file that others may read.
     """
-    from ...consensus.signing import LedgerKey
+    from ...consensus.base.signing import LedgerKey
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError, read_key_file
     from ..keys.private_files import TooOpen
 

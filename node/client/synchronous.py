@@ -10,19 +10,19 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from .asynchronous import PATIENCE_SECONDS, WAIT_SECONDS, AsyncNodeClient, Image, Images
-from .threads import LoopThread
+from .base.threads import LoopThread
 
 if TYPE_CHECKING:
-    from ...consensus.signing import LedgerKey
-    from .answers import NodeStatus
-    from .api import NodeApi
-    from .asked import Given
-    from .audit import Audit
-    from .delivery import Progress
-    from .events import Event
-    from .images import Registration
-    from .many import Audited
-    from .submission import SubmissionReceipt
+    from ...consensus.base.signing import LedgerKey
+    from .auditing.asked import Given
+    from .auditing.audit import Audit
+    from .auditing.many import Audited
+    from .base.answers import NodeStatus
+    from .base.api import NodeApi
+    from .base.events import Event
+    from .base.images import Registration
+    from .submitting.delivery import Progress
+    from .submitting.submission import SubmissionReceipt
 
 Found = TypeVar("Found")
 

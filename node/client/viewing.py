@@ -11,17 +11,17 @@ from collections.abc import AsyncGenerator, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from .answers import Fields
-from .errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.answers import Fields
+from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
+    from ...consensus.base.signing import LedgerKey
     from ...consensus.payloads import AnyPayload, ImageBatch, ViewGrant
     from ...consensus.records import Record
-    from ...consensus.signing import LedgerKey
     from ...consensus.statement import BatchHeader, Statement
-    from .api import NodeApi
+    from .base.api import NodeApi
 
 FETCHED_AT_ONCE: Final = 8
 
@@ -52,8 +52,8 @@ class OpenedImage:
 
 def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
     """Return a statement and its payload; CheckFailedError when the bytes are not the one that was asked for."""
-    from ...consensus.errors import DecodeError
-    from ...consensus.hashing import sha256
+    from ...consensus.base.errors import DecodeError
+    from ...consensus.base.hashing import sha256
     from ...consensus.statement import Statement
 
     try:
@@ -162,9 +162,9 @@ async def _open_image(client: NodeApi, batch: SealedBatch, key: bytes, number: i
 
 def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
     """Open one file and hold it against its record."""
-    from ...consensus.hashing import sha256
-    from ...consensus.image import ImageRejected, decode_image, pixel_hash
-    from ...consensus.picture import format_of
+    from ...consensus.base.hashing import sha256
+    from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
+    from ...media.pixels.picture import format_of
     from ..keys.sealed_files import SealedFileInvalid, unseal
 
     fault = None

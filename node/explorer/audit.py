@@ -1,6 +1,6 @@
 """The audit of one uploaded image against this node's chain: by its pixels, by its bytes, then by its look.
 
-Owns what the audit page shows; the judgement is that of `consensus.judgement`. It trusts this node's own chain; a proof
+Owns what the audit page shows; the judgement is that of `consensus.audit.judgement`. It trusts this node's own chain; a proof
 that anybody can check elsewhere is what `/v1/evidence` hands out.
 """
 
@@ -11,7 +11,10 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final
 
-from ...consensus.image import (
+from ...consensus.audit.judgement import Judgement
+from ...consensus.audit.proofs import Subject
+from ...consensus.audit.search import Search
+from ...media.pixels.image import (
     ImageRejected,
     Pixels,
     decode_for_look,
@@ -19,19 +22,16 @@ from ...consensus.image import (
     file_hash,
     pixel_hash,
 )
-from ...consensus.judgement import Judgement
-from ...consensus.perceptual import perceptual_hash
-from ...consensus.proofs import Subject
-from ...consensus.readings import Reading, look_as_shown, read_again
-from ...consensus.search import Search
-from ..api.limits import (
+from ...media.pixels.perceptual import perceptual_hash
+from ...media.pixels.query_transforms import Reading, look_as_shown, read_again
+from ..api.base.limits import (
     CLAIMS_MAX,
     LOOK_BITS,
     LOOK_MATCH_DISTANCE,
     LOOK_PAIRS_MEASURED,
 )
-from ..api.searching import judge_missing, search_in
-from ..api.snapshot import Snapshot
+from ..api.base.searching import judge_missing, search_in
+from ..api.base.snapshot import Snapshot
 from ..api.views.images import claim_view, near_looks, nearest_looks
 from ..api.views.standing import reasons_view
 from ..blocks.index import RecordPlace

@@ -6,9 +6,9 @@ from typing import Any
 
 from aiohttp import web
 
-from ..api.context import context_of
-from ..api.problems import bad_request
-from ..api.searching import search_of
+from ..api.base.problems import bad_request
+from ..api.base.searching import search_of
+from ..api.handlers.context import context_of
 from .audit import audit, examine
 from .faces import is_held
 from .frame import show_page, uploaded_files

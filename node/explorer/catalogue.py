@@ -15,7 +15,7 @@ from typing import Final
 from ...consensus.kinds import Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StageEntry
-from ..api.snapshot import Snapshot
+from ..api.base.snapshot import Snapshot
 from ..store.schema import Table
 
 BLOCKS_READ_MAX: Final = 200

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.detection import (
+from ...media.marks.detection import (
     Detection,
     Heard,
     conclude,
@@ -21,11 +21,11 @@ from ...consensus.detection import (
     hear_unchecked,
     hear_watermark,
 )
-from ..api.context import context_of
-from ..api.problems import bad_request
-from ..api.searching import search_of
+from ..api.base.problems import bad_request
+from ..api.base.searching import search_of
+from ..api.handlers.context import context_of
+from ..api.handlers.watermark_search import find_watermark
 from ..api.views.watermarks import watermark_view
-from ..api.watermark_search import find_watermark
 from .audit import audit, examine
 from .frame import Page, show_page, uploaded_picture
 

@@ -5,8 +5,8 @@ Owns the short cut: an image that nobody named, and that was registered once, st
 
 from __future__ import annotations
 
-from ...consensus.outcome import Result, result_of
-from ..api.snapshot import Snapshot
+from ...consensus.audit.outcome import Result, result_of
+from ..api.base.snapshot import Snapshot
 from ..proofs.open_batches import OpenBatch
 from ..proofs.standing import Standings
 

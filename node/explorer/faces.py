@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
-from ...consensus.outcome import Result
+from ...consensus.audit.outcome import Result
 from ...consensus.payloads import ImageBatch
 from ...consensus.records import NO_CLUSTER, Record
 from ...consensus.statement import BatchHeader, Statement
-from ..api.limits import NEWEST_FACES
-from ..api.objects import ObjectFolder
-from ..api.snapshot import Snapshot
+from ..api.base.limits import NEWEST_FACES
+from ..api.base.objects import ObjectFolder
+from ..api.base.snapshot import Snapshot
 from ..blocks.index import Place
 from ..proofs.open_batches import OpenBatch
 from ..store.schema import Table

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from ...consensus.block import EMPTY_BODY, SealedHeader
 from ...consensus.kinds import Kind
-from ..api.snapshot import Snapshot
+from ..api.base.snapshot import Snapshot
 from ..api.views.blocks import block_summary
 
 ROWS: Final = 12

@@ -12,9 +12,9 @@ from typing import Any
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from ..api.context import context_of
-from ..api.parameters import late_body
-from ..api.problems import ApiProblem, bad_request
+from ..api.base.parameters import late_body
+from ..api.base.problems import ApiProblem, bad_request
+from ..api.handlers.context import context_of
 from ..api.views.network import live_status
 from ..proofs.names import names_of
 from ..wire.limits import MAX_HTTP_BODY_BYTES

@@ -14,13 +14,13 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ...consensus.audit.outcome import result_of
 from ...consensus.kinds import Kind, Role, StageType
-from ...consensus.outcome import result_of
 from ...consensus.payloads import Stage
-from ...consensus.perceptual import HASH_BYTES as LOOK_BYTES
 from ...consensus.records import NO_CLUSTER, RECORD_BYTES
-from ..api.objects import ObjectFolder
-from ..api.snapshot import Snapshot
+from ...media.pixels.perceptual import HASH_BYTES as LOOK_BYTES
+from ..api.base.objects import ObjectFolder
+from ..api.base.snapshot import Snapshot
 from ..api.views.accounts import role_entries
 from ..api.views.standing import reasons_view
 from ..api.views.statements import stage_view

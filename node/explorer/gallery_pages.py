@@ -10,11 +10,11 @@ import numpy as np
 from aiohttp import web
 
 from ...consensus.kinds import Kind, StageType
-from ..api.context import ApiContext, context_of
-from ..api.limits import FACES_PER_PAGE
-from ..api.parameters import path_hash, query_uint, read_hash, read_uint
-from ..api.problems import STATEMENT_NOT_FOUND, not_found
-from ..api.snapshot import Snapshot
+from ..api.base.limits import FACES_PER_PAGE
+from ..api.base.parameters import path_hash, query_uint, read_hash, read_uint
+from ..api.base.problems import STATEMENT_NOT_FOUND, not_found
+from ..api.base.snapshot import Snapshot
+from ..api.handlers.context import ApiContext, context_of
 from ..proofs.names import names_of
 from .catalogue import Catalogue
 from .face_standings import FaceStandings

@@ -11,14 +11,14 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from ...consensus.outcome import result_of
-from ..api.context import ApiContext, context_of
-from ..api.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
-from ..api.parameters import path_hash, query_uint, read_uint
-from ..api.problems import bad_request, not_found
-from ..api.read_handlers import read_block_name
-from ..api.searching import judge_missing, search_of
-from ..api.snapshot import Snapshot
+from ...consensus.audit.outcome import result_of
+from ..api.base.limits import FACES_PER_PAGE, SEARCH_CHARACTERS_MAX
+from ..api.base.parameters import path_hash, query_uint, read_uint
+from ..api.base.problems import bad_request, not_found
+from ..api.base.searching import judge_missing, search_of
+from ..api.base.snapshot import Snapshot
+from ..api.handlers.context import ApiContext, context_of
+from ..api.handlers.read_handlers import read_block_name
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
 from ..api.views.equivocations import counts_view, equivocations_view, key_view

@@ -1,6 +1,6 @@
 """What a node says of a proof file that a visitor brought.
 
-Owns the page's view of it. The judgement is that of `consensus.judgement`, as in `facechain verify`; the node's own chain
+Owns the page's view of it. The judgement is that of `consensus.audit.judgement`, as in `facechain verify`; the node's own chain
 vouches for the block in which the proof ends.
 """
 
@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from ...consensus.absence_file import MAGIC as ABSENCE_MAGIC
-from ...consensus.errors import DecodeError
-from ...consensus.evidence import MAGIC, Evidence
-from ...consensus.judgement import Own, judge
-from ...consensus.proofs import Subject
+from ...consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
+from ...consensus.audit.evidence import MAGIC, Evidence
+from ...consensus.audit.judgement import Own, judge
+from ...consensus.audit.proofs import Subject
+from ...consensus.base.errors import DecodeError
 from ...consensus.records import Record
-from ..api.snapshot import Snapshot
+from ..api.base.snapshot import Snapshot
 from ..api.views.standing import reasons_view
 from .audit import Upload
 

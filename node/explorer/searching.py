@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
-from ..api.context import ApiContext
-from ..api.snapshot import Snapshot
+from ..api.base.snapshot import Snapshot
+from ..api.handlers.context import ApiContext
 from ..api.views.accounts import role_entries
 from ..proofs.names import names_of
 from ..store.record_runs.table import pixel_hashes_from, whole_runs

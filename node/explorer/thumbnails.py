@@ -15,11 +15,11 @@ from typing import Final
 from aiohttp import web
 from PIL import Image
 
-from ...consensus.image import Pixels, decode_for_look
-from ..api.context import context_of
-from ..api.objects import ObjectFolder
-from ..api.parameters import path_hash
-from ..api.problems import ApiProblem, not_found
+from ...media.pixels.image import Pixels, decode_for_look
+from ..api.base.objects import ObjectFolder
+from ..api.base.parameters import path_hash
+from ..api.base.problems import ApiProblem, not_found
+from ..api.handlers.context import context_of
 
 SIDE_PIXELS: Final = 256
 """A smaller picture keeps its size, so that faces of 32 pixels stay exactly what they are."""

@@ -19,8 +19,8 @@ from typing import Final, TypeAlias, TypeVar
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...consensus.ed25519 import PUBLIC_KEY_BYTES
-from ...consensus.signing import LedgerKey, NodeKey
+from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
+from ...consensus.base.signing import LedgerKey, NodeKey
 from . import pkcs8
 from .private_files import create_private_file, make_private_directory, read_private_file
 

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from itertools import zip_longest
 from typing import ClassVar
 
-from ...consensus.errors import ConsensusError
-from ...consensus.kv import MissingNode
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.kv import MissingNode
 
 VALUE_HEX_MAX = 80
 """Characters of a value that are shown."""

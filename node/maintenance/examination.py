@@ -16,7 +16,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
-from ...consensus.errors import ConsensusError
+from ...consensus.base.errors import ConsensusError
 from ..blocks.index import ChainReader
 from ..clock_health import MEND
 from ..descriptors import SET_ASIDE, raise_limit

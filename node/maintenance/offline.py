@@ -12,7 +12,7 @@ from typing import Final, Self
 
 import lmdb
 
-from ...consensus.kv import Bucket
+from ...consensus.base.kv import Bucket
 from ..store.errors import StoreCorrupt, StoreError, StoreSchema
 from ..store.lmdb_errors import store_error
 from ..store.lmdb_file import DATA_NAME, check_file

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block, Body, SealedHeader
-from ...consensus.errors import ConsensusError
 from ...consensus.params import Genesis
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ...consensus import record_runs as rules
-from ...consensus.hashing import HASH_BYTES
+from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.record_runs import Run, run_root, sorted_hashes
 from ..store.port import Reader
 from ..store.record_runs.trees import rows_of

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ...consensus.base.errors import DecodeError
 from ...consensus.block import SealedHeader
-from ...consensus.errors import DecodeError
 from ...consensus.kinds import Kind
 from ...consensus.state import StateView
 from ...consensus.statement import Statement

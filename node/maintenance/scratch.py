@@ -12,14 +12,14 @@ from typing import Final
 
 import lmdb
 
-from ...consensus.kv import Bucket, Delta
+from ...consensus.base.kv import Bucket, Delta
 from ..store.lmdb_store import NEW_FORMAT
 
 MAP_BYTES: Final = 1 << 38
 
 
 class ScratchState:
-    """Every bucket of a state, to be changed freely. A `consensus.kv.StateReader`; made by :func:`scratch_state`."""
+    """Every bucket of a state, to be changed freely. A `consensus.base.kv.StateReader`; made by :func:`scratch_state`."""
 
     def __init__(self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database]) -> None:
         """Work inside one transaction."""

@@ -19,12 +19,12 @@ from pathlib import Path
 from typing import Final
 
 from ...consensus.apply import genesis_block
+from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.kv import Bucket
 from ...consensus.block import Block, Body, SealedHeader
 from ...consensus.chain import BlockTree
-from ...consensus.encoding import as_array, as_bytes, pack, unpack
-from ...consensus.errors import DecodeError
 from ...consensus.kinds import SEALING_ROLE
-from ...consensus.kv import Bucket
 from ...consensus.params import Genesis
 from ...consensus.state import TREES, StateView, state_root, sub_roots
 from ...consensus.validation import check_body, check_header, check_seal

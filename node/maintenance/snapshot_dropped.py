@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final
 
+from ...consensus.base.encoding import as_array, as_bytes, pack, unpack
+from ...consensus.base.errors import DecodeError
 from ...consensus.block import SealedHeader
-from ...consensus.encoding import as_array, as_bytes, pack, unpack
-from ...consensus.errors import DecodeError
 from ..blocks.index import HEADER_FLAG_BODY, write_rows
 from ..blocks.pruned_body import PRUNED_ROWS_KEY, PrunedBody, Row
 from ..store.meta_keys import PRUNED_KEY

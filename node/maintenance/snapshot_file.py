@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import BinaryIO, Final
 
-from ...consensus.errors import DecodeError
+from ...consensus.base.errors import DecodeError
 from ..blocks.index import BODY_DECODE_BYTES_MAX
 
 MAGIC: Final = b"facechain snapshot 1\n"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from ...consensus.apply import genesis_block
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.base.signing import Purpose, verify_signature
 from ...consensus.block import Body, Header, SealedHeader
 from ...consensus.chain import BlockTree
-from ...consensus.errors import DecodeError
-from ...consensus.hashing import HASH_BYTES
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Checkpoint
-from ...consensus.signing import Purpose, verify_signature
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ...consensus.validation import check_body, check_header, check_payload_hash, check_seal, check_statement

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...consensus.kv import Bucket
+from ...consensus.base.kv import Bucket
 from ...consensus.record_runs import RootedRun, stack_rows
 from ...consensus.state import record_index
 from ..blocks.pruned_body import RowSum

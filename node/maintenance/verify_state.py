@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from itertools import chain
 
-from ...consensus import history, merkle, sparse
 from ...consensus.apply import genesis_block
+from ...consensus.base import history, merkle, sparse
+from ...consensus.base.kv import Bucket, Delta
 from ...consensus.block import SealedHeader
-from ...consensus.kv import Bucket, Delta
 from ...consensus.payloads import ImageBatch
 from ...consensus.state import TREES, state_root, sub_roots, tree_key
 from ...consensus.validation import connect_block

@@ -25,8 +25,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final, Self
 
+from ...consensus.base.errors import DecodeError, RuleViolation
 from ...consensus.block import Block
-from ...consensus.errors import DecodeError, RuleViolation
 from ...consensus.params import Params
 from ...consensus.statement import Statement
 from ..blocks.block_store import stored_block

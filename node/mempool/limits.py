@@ -1,7 +1,7 @@
 """The bounds of the mempool, what it answers when it takes or refuses, and why statements left it.
 
 Owns one table of limits and the typed refusals. A statement that breaks a rule of the network is refused
-with that rule (`consensus.errors.RuleViolation`); the refusals here are about this pool at this moment.
+with that rule (`consensus.base.errors.RuleViolation`); the refusals here are about this pool at this moment.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class Drop:
     author: bytes
     sequence: int
     code: str
-    """A rule of `consensus.errors.RULES`, or `evicted`, `mempool-full`, `sequence-gap`, `sequence-taken` or
+    """A rule of `consensus.base.errors.RULES`, or `evicted`, `mempool-full`, `sequence-gap`, `sequence-taken` or
     `follows-dropped` (an earlier statement of the author was dropped)."""
     message: str
     height: int

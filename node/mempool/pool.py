@@ -19,8 +19,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 
 from ...consensus.apply import Checked
+from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
-from ...consensus.errors import RuleViolation
 from ...consensus.kinds import PERMISSIONS
 from ...consensus.params import Params
 from ...consensus.statement import Statement

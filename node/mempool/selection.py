@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from ...consensus.errors import RuleViolation
+from ...consensus.base.errors import RuleViolation
 from ...consensus.statement import Statement
 from .queue import AuthorQueue, Entry
 from .trial import Pending, Tip

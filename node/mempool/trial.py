@@ -12,9 +12,9 @@ from itertools import islice
 from typing import Final
 
 from ...consensus.apply import Checked, Transition
-from ...consensus.errors import RuleViolation
+from ...consensus.base.errors import RuleViolation
+from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.header_node import HeaderNode
-from ...consensus.kv import Bucket, StateReader
 from ...consensus.params import Params
 from ...consensus.payloads import first_version
 from ...consensus.state import StateView

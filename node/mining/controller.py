@@ -14,12 +14,12 @@ from collections.abc import Awaitable, Collection, Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol, cast
 
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.signing import LedgerKey
 from ...consensus.block import Block, Body, Header, SealedHeader, seal_header
 from ...consensus.chain import BlockTree
-from ...consensus.errors import ConsensusError
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.params import Params
-from ...consensus.signing import LedgerKey
 from ...consensus.state import StateView
 from ...consensus.validation import earliest_time
 from ...consensus.work import bits_to_target, block_work

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterable
 from itertools import islice, takewhile
 from typing import Final
 
+from ...consensus.base.hashing import sha256
 from ...consensus.chain import HeaderNode
-from ...consensus.hashing import sha256
 
 RECENT_BLOCKS: Final = 60
 """Who sealed none of these is taken for absent."""

@@ -12,8 +12,8 @@ import logging
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
+from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block
-from ...consensus.errors import RuleViolation
 from ...consensus.statement import Statement
 from ..blocks.stored_block import whole
 from ..chain.state import ChainState

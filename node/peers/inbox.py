@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import SealedHeader
-from ...consensus.errors import ConsensusError
 from ..chain.state import ChainState
 from ..pictures.exchange import FileMessage, ImageExchange
 from ..protocol.actions import Action, PeerId, Punish, Send

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
-from ...consensus.errors import DecodeError
+from ...consensus.base.encoding import U16, as_array, as_list, as_text, as_uint, pack, unpack
+from ...consensus.base.errors import DecodeError
 from ..settings.kinds import PeerPattern
 from ..store.errors import StoreError
 from ..store.port import Store, Writer

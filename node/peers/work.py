@@ -11,8 +11,8 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block
-from ...consensus.errors import ConsensusError, RuleViolation
 from ...consensus.statement import Statement
 from ..blocks.stored_block import whole
 from ..chain.intake import Relayed

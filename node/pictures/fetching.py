@@ -14,12 +14,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
-from ...consensus.errors import ConsensusError
-from ...consensus.image import decode_image
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Retract
-from ...consensus.plain_png import is_plain
+from ...media.pixels.image import decode_image
+from ...media.pixels.plain_png import is_plain
 from ..blocks.stored_block import whole
 from ..chain.runner import ChainRunner
 from ..chain.update import ChainUpdate

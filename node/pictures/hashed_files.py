@@ -16,7 +16,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from ...consensus.hashing import HASH_BYTES, sha256
+from ...consensus.base.hashing import HASH_BYTES, sha256
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
 
+from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
-from ...consensus.errors import ConsensusError
 from ..keys.sealed_files import MAGIC, is_sealed
 from ..protocol.actions import PeerId
 from ..protocol.byte_allowance import ByteAllowance

@@ -1,7 +1,7 @@
 """Proofs that pixels are not registered, under the newest link or under the tip.
 
 Owns the collection of a file from one snapshot of the chain. It judges nothing: whoever receives the file checks it
-(`consensus.absence_file`).
+(`consensus.audit.absence_file`).
 """
 
 from __future__ import annotations
@@ -10,11 +10,11 @@ from collections.abc import Iterator
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
-from ...consensus.absence import AbsenceProof, Gap
-from ...consensus.absence_file import AbsenceFile
+from ...consensus.audit.absence import AbsenceProof, Gap
+from ...consensus.audit.absence_file import AbsenceFile
+from ...consensus.audit.state_proof import prove_role_entry
 from ...consensus.kinds import SEALING_ROLE
 from ...consensus.state import prove_history, record_index, sub_roots
-from ...consensus.state_proof import prove_role_entry
 from ...consensus.upgrade import has_second_rules
 from ..blocks.index import ChainReader
 from ..store.meta_keys import GENESIS_KEY
@@ -23,9 +23,9 @@ from .links import PATIENCE_SECONDS, LinkProver
 from .past_state import sealed_header
 
 if TYPE_CHECKING:
+    from ...consensus.audit.checkpoint_chain import Link
+    from ...consensus.base.kv import StateReader
     from ...consensus.block import SealedHeader
-    from ...consensus.kv import StateReader
-    from ...consensus.links import Link
     from ...consensus.record_runs import RootedRun
     from ..store.record_runs.trees import RunTrees
 

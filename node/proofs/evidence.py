@@ -2,7 +2,7 @@
 
 Owns which statements belong to the story of a batch (the stages that it names and those they build on, what
 was measured of its model, retractions, attestations) and where they are found. It judges nothing: whoever
-receives the evidence checks it (`consensus.proofs`).
+receives the evidence checks it (`consensus.audit.proofs`).
 """
 
 from __future__ import annotations
@@ -10,9 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ...consensus import merkle
-from ...consensus.block import Body, Header, SealedHeader
-from ...consensus.evidence import (
+from ...consensus.audit.checkpoint_chain import Link
+from ...consensus.audit.evidence import (
     MAX_LATER,
     MAX_STATEMENT_PAYLOAD_BYTES,
     MAX_STATEMENTS,
@@ -23,10 +22,12 @@ from ...consensus.evidence import (
     RecordProof,
     StatementProof,
 )
-from ...consensus.evidence_parts import read_checkpoint
+from ...consensus.audit.evidence_parts import read_checkpoint
+from ...consensus.audit.state_proof import EntryProof
+from ...consensus.base import merkle
+from ...consensus.base.kv import Bucket, StateReader
+from ...consensus.block import Body, Header, SealedHeader
 from ...consensus.kinds import PERMISSIONS, SEALING_ROLE, Kind
-from ...consensus.kv import Bucket, StateReader
-from ...consensus.links import Link
 from ...consensus.params import MEDIAN_TIME_SPAN
 from ...consensus.payloads import ImageBatch, Retract, Stage
 from ...consensus.records import Record
@@ -40,7 +41,6 @@ from ...consensus.state import (
     sub_roots,
     withdrawn_key,
 )
-from ...consensus.state_proof import EntryProof
 from ...consensus.statement import ABSENT, Statement
 from ...consensus.upgrade import has_second_rules
 from ..blocks.damage import RowDamaged

@@ -9,10 +9,10 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
-from ...consensus.evidence import Evidence
-from ...consensus.judgement import Judgement, Own, judge
-from ...consensus.proofs import Subject
-from ...consensus.search import Search
+from ...consensus.audit.evidence import Evidence
+from ...consensus.audit.judgement import Judgement, Own, judge
+from ...consensus.audit.proofs import Subject
+from ...consensus.audit.search import Search
 from ..blocks.index import ChainReader, RecordPlace
 from .evidence import build_evidence
 from .unavailable import EvidenceUnavailable
@@ -33,7 +33,7 @@ def judge_places(
     """Judge an image by the places of its registrations, the oldest first; return also those that were judged.
 
     The others lie in bodies that this node no longer keeps. ``distance``, ``change`` and ``search`` are as in
-    `consensus.judgement.judge`.
+    `consensus.audit.judgement.judge`.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):

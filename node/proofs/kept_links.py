@@ -8,10 +8,10 @@ from __future__ import annotations
 import secrets
 from pathlib import Path
 
-from ...consensus.encoding import as_array, as_bytes, as_list, pack, unpack
-from ...consensus.errors import ConsensusError
-from ...consensus.hashing import HASH_BYTES
-from ...consensus.links import MAX_KEYS, MAX_LINK_BYTES, MAX_LINKS, Board, Link
+from ...consensus.audit.checkpoint_chain import MAX_KEYS, MAX_LINK_BYTES, MAX_LINKS, Board, Link
+from ...consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
+from ...consensus.base.errors import ConsensusError
+from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.params import Genesis
 
 Kept = dict[tuple[bytes, Board], Link]

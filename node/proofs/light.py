@@ -1,7 +1,7 @@
 """What light clients ask of a node: roles under the tip, and headers with the proof of their seals' authority.
 
 Owns the pages of headers, and the marks on the way back to old ones. Whoever receives the proofs checks them
-(`consensus.state_proof`, `consensus.light`).
+(`consensus.audit.state_proof`, `consensus.audit.light`).
 """
 
 from __future__ import annotations
@@ -9,11 +9,11 @@ from __future__ import annotations
 from threading import Lock
 from typing import Final
 
+from ...consensus.audit.light import ProvenHeader
+from ...consensus.audit.state_proof import ROLES_ROOT, EntryProof, RoleProof, prove_role_entry
 from ...consensus.block import SealedHeader
 from ...consensus.kinds import SEALING_ROLE, Role
-from ...consensus.light import ProvenHeader
 from ...consensus.state import sub_roots
-from ...consensus.state_proof import ROLES_ROOT, EntryProof, RoleProof, prove_role_entry
 from ..blocks.index import ChainReader
 from .past_state import ROOT_KEY, Mark, PastState, sealed_header
 

@@ -1,7 +1,7 @@
 """Links from the genesis to the newest block that administrators vouched for, collected from one snapshot.
 
 Owns the choice of links (as few as lead to the highest block), where their votes lie, and what is kept of them between
-questions. Whoever receives them checks them (`consensus.links`).
+questions. Whoever receives them checks them (`consensus.audit.checkpoint_chain`).
 """
 
 from __future__ import annotations
@@ -13,10 +13,11 @@ from threading import Lock
 from types import MappingProxyType
 from typing import Final
 
+from ...consensus.audit.checkpoint_chain import MAX_KEYS, MAX_LINKS, MAX_VOTES, Board, Link
+from ...consensus.audit.state_proof import EntryProof
+from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import SealedHeader
 from ...consensus.kinds import Role
-from ...consensus.kv import Bucket, StateReader
-from ...consensus.links import MAX_KEYS, MAX_LINKS, MAX_VOTES, Board, Link
 from ...consensus.params import Genesis
 from ...consensus.state import (
     ADMINISTRATORS_KEY,
@@ -25,7 +26,6 @@ from ...consensus.state import (
     role_key,
     sub_roots,
 )
-from ...consensus.state_proof import EntryProof
 from ...consensus.statement import Statement
 from ..blocks.index import ChainReader, RecordPlace
 from ..blocks.vouched import Endorsed, changed_quorums, votes_above, vouched_blocks

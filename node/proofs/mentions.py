@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from ...consensus.audit.proofs import RETRACTIONS_TOLD
+from ...consensus.audit.provenance import MEASUREMENTS
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Attestation, Retract, Stage
-from ...consensus.proofs import RETRACTIONS_TOLD
 from ...consensus.statement import ABSENT, Statement
-from ...consensus.story import MEASUREMENTS
 from ..blocks.index import ChainReader, Place, picked
 
 ATTESTATIONS_TOLD: Final = 8

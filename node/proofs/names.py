@@ -1,6 +1,6 @@
 """The names of keys that administrators vouched for, as this node's chain has them.
 
-Owns the search through approved proposals. Which names are allowed, and which look alike, is for `consensus.names`.
+Owns the search through approved proposals. Which names are allowed, and which look alike, is for `consensus.audit.names`.
 """
 
 from __future__ import annotations
@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from ...consensus.audit.names import alike, name_in
 from ...consensus.kinds import Kind
-from ...consensus.names import alike, name_in
 from ...consensus.payloads import RoleProposal
 from ...consensus.state import ProposalEntry, StateView, proposal_key
 from ..blocks.index import ChainReader

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from threading import Lock
 from typing import Any, Final
 
-from ...consensus.merkle import Tree
+from ...consensus.base.merkle import Tree
 from ...consensus.payloads import ImageBatch
 from ...consensus.records import Records
 from ...consensus.statement import BatchHeader, Statement

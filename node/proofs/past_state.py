@@ -12,9 +12,9 @@ from typing import Final
 
 import msgpack
 
-from ...consensus import sparse
+from ...consensus.base import sparse
+from ...consensus.base.kv import Bucket, StateReader
 from ...consensus.block import SealedHeader
-from ...consensus.kv import Bucket, StateReader
 from ...consensus.state import TREES
 from ..blocks.damage import StoreDamaged
 from ..blocks.index import ChainReader

@@ -6,9 +6,9 @@ the matter of `evidence` and `links`.
 
 from __future__ import annotations
 
-from ...consensus.encoding import pack
-from ...consensus.evidence import Evidence, RecordProof
-from ...consensus.kv import StateReader
+from ...consensus.audit.evidence import Evidence, RecordProof
+from ...consensus.base.encoding import pack
+from ...consensus.base.kv import StateReader
 from ..blocks.index import ChainReader, RecordPlace
 from .evidence import collect_evidence, collect_linked_evidence, prove_counts
 from .links import LinkProver

@@ -1,7 +1,7 @@
 """How registrations, batches and stages stand on this node's own chain.
 
 Owns the reading of what was withdrawn and who is disputed. The chain's blocks were checked when they came, so there is no
-evidence to verify. What it comes to is the judgement of `consensus.outcome`, as in an audit.
+evidence to verify. What it comes to is the judgement of `consensus.audit.outcome`, as in an audit.
 """
 
 from __future__ import annotations
@@ -11,14 +11,14 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from ...consensus.evidence import MAX_STATEMENTS
+from ...consensus.audit.evidence import MAX_STATEMENTS
+from ...consensus.audit.outcome import Outcome, Registration, outcome_of
+from ...consensus.audit.provenance import StageFact, disputed_since, retractions_of, stage_facts
+from ...consensus.audit.revocation import Reason, Said, reasons_of, reasons_of_statement
 from ...consensus.kinds import PERMISSIONS, Kind, StageType
-from ...consensus.outcome import Outcome, Registration, outcome_of
 from ...consensus.payloads import Stage
-from ...consensus.standing import Reason, Said, reasons_of, reasons_of_statement
 from ...consensus.state import StateView
 from ...consensus.statement import ABSENT, Statement
-from ...consensus.story import StageFact, disputed_since, retractions_of, stage_facts
 from ..blocks.damage import RowDamaged
 from ..blocks.index import ChainReader, Place, RecordPlace
 from .mentions import Mentions

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
+from ...consensus.base.errors import RuleViolation
 from ...consensus.block import Block, Body, SealedHeader, body_root
-from ...consensus.errors import RuleViolation
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from ...consensus.base.errors import DecodeError, RuleViolation
 from ...consensus.block import SealedHeader
 from ...consensus.chain import HeaderNode
-from ...consensus.errors import DecodeError, RuleViolation
 from ...consensus.statement import Statement
 from ..wire.messages import AnnounceBlock, BodyChunk, Leaves, Missing, NotFound
 from .actions import Action, BlockReady, PeerId, Punish

@@ -12,9 +12,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 
-from ...consensus.errors import DecodeError
-from ...consensus.hashing import sha256
-from ...consensus.object_frames import split_objects
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import sha256
 from ..wire.limits import (
     FILE_PEERS_ASKED,
     MAX_FILE_BYTES,
@@ -23,6 +22,7 @@ from ..wire.limits import (
     MAX_FILES_ASKED,
 )
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from ..wire.object_frames import split_objects
 from .actions import Action, PeerId, Punish, Send
 from .answer_clock import AnswerClock
 

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation, Temporary
 from ...consensus.block import SealedHeader
 from ...consensus.chain import HeaderNode
-from ...consensus.errors import ConsensusError, DecodeError, RuleViolation, Temporary
 from ..wire.limits import MAX_HEADERS
 from ..wire.messages import GetHeaders, Headers
 from .actions import Action, DropPeer, PeerId, Punish, Send

@@ -19,9 +19,9 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from ...consensus.base.errors import RuleViolation
+from ...consensus.base.hashing import sha256
 from ...consensus.block import SealedHeader
-from ...consensus.errors import RuleViolation
-from ...consensus.hashing import sha256
 from ...consensus.header_node import HeaderNode, child_node, context_headers, header_context
 from ...consensus.params import Params
 from ...consensus.upgrade import SUPPORTED_VERSIONS

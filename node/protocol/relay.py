@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from ...consensus.errors import ConsensusError, DecodeError, RuleViolation
+from ...consensus.base.errors import ConsensusError, DecodeError, RuleViolation
 from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..wire.chunks import cut_statements

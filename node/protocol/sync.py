@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from ...consensus.base.errors import RuleViolation, Temporary
 from ...consensus.block import Block, SealedHeader
-from ...consensus.errors import RuleViolation, Temporary
 from ...consensus.statement import Statement
 from ..wire.limits import MAX_BODY_LEAVES
 from ..wire.messages import (

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from ...consensus.base.errors import ConsensusError, RuleViolation
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import BlockTree, HeaderNode
-from ...consensus.errors import ConsensusError, RuleViolation
 from ..wire.limits import MAX_ANNOUNCERS, MAX_HEADERS_AHEAD, MAX_IN_FLIGHT, MAX_IN_FLIGHT_BYTES
 from .actions import Action, DropPeer, PeerId, Punish
 from .answer_clock import AnswerClock

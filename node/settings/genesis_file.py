@@ -13,7 +13,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
-from ...consensus.errors import DecodeError
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
 from ...consensus.kinds import Role
 from ...consensus.params import (
     ADDED_PARAMS,
@@ -29,7 +30,6 @@ from ...consensus.params import (
     check_params_of_version,
     version_of_draft,
 )
-from ...consensus.signing import LedgerKey, Purpose, verify_signature
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"

@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class Reader(Protocol):
-    """All buckets at one moment. It is a `consensus.kv.StateReader`. Returned bytes are copies."""
+    """All buckets at one moment. It is a `consensus.base.kv.StateReader`. Returned bytes are copies."""
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""

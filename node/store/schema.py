@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from ...consensus.kv import Bucket
+from ...consensus.base.kv import Bucket
 from .errors import StoreMisuse
 
 SCHEMA_VERSION: Final = 2
@@ -36,7 +36,7 @@ VALUE_BYTES_MAX: Final = 1 << 30
 
 
 class Table(StrEnum):
-    """Named buckets of the node: first those of the chain state (`consensus.kv.Bucket`), then its own.
+    """Named buckets of the node: first those of the chain state (`consensus.base.kv.Bucket`), then its own.
 
     Below each stands what its keys and values are.
     """

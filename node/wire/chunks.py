@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from ...consensus.object_frames import LENGTH_BYTES, join_objects
 from .codec import encode
 from .limits import CHUNK_BYTES, MAX_FILE_CHUNK_BYTES, MAX_INVENTORY
 from .messages import BodyChunk, Files, GetFiles, Statements
+from .object_frames import LENGTH_BYTES, join_objects
 
 _PREFIX_BYTES = 5
 """Largest length prefix of an item, and of the array that holds the items."""

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Protocol, get_type_hints
 
-from ...consensus.encoding import as_array, as_bool, as_bytes, as_list, as_text, as_uint, split_fixed
-from ...consensus.errors import DecodeError
+from ...consensus.base.encoding import as_array, as_bool, as_bytes, as_list, as_text, as_uint, split_fixed
+from ...consensus.base.errors import DecodeError
 from .limits import HASH_BYTES
 
 _LENGTH_BYTES = 5

@@ -18,9 +18,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from ...consensus.errors import DecodeError
-from ...consensus.hashing import sha256
-from ...consensus.signing import NodeKey, Purpose, verify_signature
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import sha256
+from ...consensus.base.signing import NodeKey, Purpose, verify_signature
 from .codec import decode, disconnect_frame, encode
 from .faults import (
     AlreadyConnected,

@@ -12,7 +12,7 @@ from enum import IntEnum, IntFlag, StrEnum
 from types import MappingProxyType
 from typing import Annotated, Final
 
-from ...consensus.errors import DecodeError
+from ...consensus.base.errors import DecodeError
 from . import limits
 from .fields import (
     U16,
@@ -307,7 +307,7 @@ class GetFiles:
 class Files:
     """Those of the files asked for that are there and fit, in the same order; possibly none.
 
-    `size` 0: `data` is the whole files, each behind its length (`consensus.object_frames`). A file that is too large for
+    `size` 0: `data` is the whole files, each behind its length (`node.wire.object_frames`). A file that is too large for
     that comes alone and in parts: `data` is one, and `size` is that of the whole file.
     """
 

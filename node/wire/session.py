@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.errors import DecodeError
+from ...consensus.base.errors import DecodeError
 from .codec import decode_fields, encode, frame_spec
 from .faults import PeerFault, Reason
 from .handshake import PROTOCOL_VERSIONS

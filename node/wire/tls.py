@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from ...consensus.hashing import sha256
+from ...consensus.base.hashing import sha256
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """Name of the file in the data directory; private key and certificate in one, so that they are always a pair."""

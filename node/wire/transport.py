@@ -21,7 +21,7 @@ import aiohttp
 from aiohttp import WSMsgType, web
 from yarl import URL
 
-from ...consensus.hashing import sha256
+from ...consensus.base.hashing import sha256
 from .codec import disconnect_frame
 from .connection import MAX_WEBSOCKET_BYTES, Connection, WebSocket
 from .faults import (

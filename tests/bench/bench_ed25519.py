@@ -28,7 +28,7 @@ from nacl.bindings import crypto_sign_open
 from nacl.exceptions import BadSignatureError
 from nacl.signing import VerifyKey
 
-from facechain.consensus import ed25519, signing
+from facechain.consensus.base import ed25519, signing
 from facechain.consensus.block import Body
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.validation import check_body, connect_block

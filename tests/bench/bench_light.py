@@ -14,8 +14,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from facechain.consensus import signing
-from facechain.consensus.light import LightClient
+from facechain.consensus.audit.light import LightClient
+from facechain.consensus.base import signing
 from facechain.node.chain.state import ChainState
 from facechain.node.proofs.light import HeaderProver
 from facechain.node.store.lmdb_store import LmdbStore

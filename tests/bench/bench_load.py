@@ -33,23 +33,23 @@ from typing import Any, Final
 
 import aiohttp
 
-from facechain.cli.common.network_presets import PRESETS
-from facechain.consensus.encoding import pack
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.records import Record, Records
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement, group_id
 from facechain.consensus.validation import check_statement
-from facechain.node.api.limits import STATEMENTS_PER_REQUEST_MAX
-from facechain.node.api.write_handlers import MANY
+from facechain.node.api.base.limits import STATEMENTS_PER_REQUEST_MAX
+from facechain.node.api.handlers.write_handlers import MANY
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.private_files import create_private_file
 from facechain.node.service import clock_ms
 from facechain.node.settings.config import NodeConfig
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.node.settings.network_presets import PRESETS
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_batch, seed
 from support.node_processes import NodeProcess
 

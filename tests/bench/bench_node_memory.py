@@ -29,19 +29,19 @@ from typing import Any, Final
 
 import numpy as np
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import ImageBatch
 from facechain.consensus.records import RECORD_BYTES
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import (
     NEVER_EXPIRES,
     Statement,
     sign_statement,
 )
 from facechain.node.chain.state import ChainState
-from facechain.node.client.api import NodeApi
-from facechain.node.client.audit import Result, audit_hash
+from facechain.node.client.auditing.audit import Result, audit_hash
+from facechain.node.client.base.api import NodeApi
 from facechain.node.service import clock_ms
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from facechain.node.store.lmdb_file import DATA_NAME

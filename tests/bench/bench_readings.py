@@ -1,7 +1,7 @@
 """What the readings of a picture find: changed copies of registered faces, and strangers that are taken for one.
 
 Prints one JSON line. Run: python tests/bench/bench_readings.py [--registered N] [--strangers N] [--copies N]
-[--images FOLDER|ZIP] (default: the embedded generator). `READING_DISTANCE` in consensus/readings.py is chosen from it,
+[--images FOLDER|ZIP] (default: the embedded generator). `READING_DISTANCE` in media/pixels/query_transforms.py is chosen from it,
 and the tables in docs/audit.md, section "Altered copies", are its output.
 
 Copies are made as people make them: the face is enlarged to 256 pixels, changed, and saved as a JPEG of quality 90.
@@ -25,9 +25,9 @@ from bench_looks import Images, bits, render
 from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
-from facechain.consensus.image import Pixels
-from facechain.consensus.perceptual import MATCH_DISTANCE
-from facechain.consensus.readings import READING_DISTANCE, Reading, read_again
+from facechain.media.pixels.image import Pixels
+from facechain.media.pixels.perceptual import MATCH_DISTANCE
+from facechain.media.pixels.query_transforms import READING_DISTANCE, Reading, read_again
 
 SIDE: Final = 256
 STRICTER: Final = (32, 36, 40, 44, 48)

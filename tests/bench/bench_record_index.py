@@ -19,9 +19,9 @@ from typing import Any
 
 import numpy as np
 
-from facechain.consensus.absence import AbsenceProof
-from facechain.consensus.encoding import pack
-from facechain.consensus.kv import Bucket, Overlay
+from facechain.consensus.audit.absence import AbsenceProof
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.kv import Bucket, Overlay
 from facechain.consensus.record_runs import FAN, MAX_RUN_ROWS, RunStack, sorted_hashes
 from facechain.consensus.records import RECORD_BYTES, Records
 from facechain.node.blocks.block_store import apply_delta

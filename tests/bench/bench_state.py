@@ -11,8 +11,8 @@ import resource
 import sys
 import time
 
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.kinds import Kind
-from facechain.consensus.kv import Bucket
 from facechain.consensus.state import StageEntry, State
 
 CHANGES = 1_000

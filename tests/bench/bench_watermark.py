@@ -23,10 +23,10 @@ import numpy as np
 from PIL import Image, ImageDraw, ImageFont
 from scipy import ndimage
 
-from facechain.consensus.image import Pixels
-from facechain.consensus.watermark import read
-from facechain.gan.errors import MarkError
-from facechain.gan.marks.watermark import embed
+from facechain.media.errors import MarkError
+from facechain.media.pixels.image import Pixels
+from facechain.media.watermark import read
+from facechain.media.watermark.embedding import embed
 
 CODE: Final = bytes.fromhex("0123456789abcdef")
 Change = Callable[[Image.Image], Image.Image]

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 from playwright.async_api import Page
 
-from facechain.cli.report import report
+from facechain.cli.production.report import report
 from facechain.gan.device import open_device
 from facechain.gan.model.presets import TINY
 from facechain.gan.training.runs import TrainingRun

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.apply import Transition
-from facechain.consensus.errors import RuleViolation
+from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.params import Genesis
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import Statement

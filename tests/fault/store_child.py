@@ -12,7 +12,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from facechain.consensus.kv import Bucket
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.node.blocks.index import ChainReader

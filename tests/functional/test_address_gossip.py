@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.node.service import clock_ms
 from facechain.node.settings.kinds import Endpoint
 from facechain.node.wire.connection import Connection

@@ -7,8 +7,8 @@ import aiohttp
 import numpy as np
 import pytest
 
-from facechain.consensus.image import MAX_SIDE_PIXELS
 from facechain.consensus.payloads import Attestation, Retract
+from facechain.media.pixels.image import MAX_SIDE_PIXELS
 from facechain.node.explorer import searching
 from facechain.node.explorer.rendering import ago, count, size, static_files, when
 from support.api import Served, register, serve, write_objects

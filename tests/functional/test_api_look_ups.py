@@ -5,9 +5,9 @@ from functools import partial
 
 from facechain.consensus.kinds import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
-from facechain.consensus.perceptual import hamming
-from facechain.consensus.watermark_code import watermark_code
-from facechain.node.api.snapshot import SnapshotReader
+from facechain.media.pixels.perceptual import hamming
+from facechain.media.watermark_code import watermark_code
+from facechain.node.api.base.snapshot import SnapshotReader
 from facechain.node.api.views.images import image_view
 from facechain.node.proofs.mentions import MEASUREMENTS_EACH
 from support.api import register, serve

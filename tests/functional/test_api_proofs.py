@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
+from facechain.consensus.audit.light import LightClient
+from facechain.consensus.audit.proof_files import decode_frames
+from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.kinds import Role
-from facechain.consensus.light import LightClient
-from facechain.consensus.proof_files import decode_frames
-from facechain.consensus.state_proof import RoleProof
-from facechain.node.api import proof_handlers
-from facechain.node.api.proof_handlers import OCTETS
-from facechain.node.client.api import NodeApi
+from facechain.node.api.handlers import proof_handlers
+from facechain.node.api.handlers.proof_handlers import OCTETS
+from facechain.node.client.base.api import NodeApi
 from support.api import serve
 from support.chain import PRODUCER, STRANGER, SUBMITTER
 from support.pictures import make_picture, picture_batch

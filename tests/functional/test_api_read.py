@@ -5,14 +5,21 @@ import threading
 
 import pytest
 
+from facechain.consensus.audit.evidence import Evidence
 from facechain.consensus.block import SealedHeader
-from facechain.consensus.evidence import Evidence
 from facechain.consensus.kinds import Role, RoleAction
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint, RoleProposal
 from facechain.consensus.statement import Statement
 from facechain.node.blocks.index import ChainReader
-from facechain.node.client.answers import Account, BlockName, NodeStatus, Proposals, Roles, StatementStatus
+from facechain.node.client.base.answers import (
+    Account,
+    BlockName,
+    NodeStatus,
+    Proposals,
+    Roles,
+    StatementStatus,
+)
 from facechain.node.clock_health import ClockTrouble
 from facechain.node.settings.genesis_file import GenesisDocument, params_from_json
 from facechain.node.store.schema import Table
@@ -291,7 +298,7 @@ async def test_no_answer_allows_another_origin() -> None:
 
 
 async def test_peers_are_listed() -> None:
-    from facechain.node.api.port import PeerInfo
+    from facechain.node.api.base.port import PeerInfo
 
     node = LoneNode()
     node.connected = [

@@ -7,10 +7,10 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from facechain.node.api.context import ApiConfig
-from facechain.node.api.events import QUEUED_EVENTS_MAX, EventHub, TipChanged
+from facechain.node.api.auth.token import TokenFileError, load_or_create_token
+from facechain.node.api.base.events import QUEUED_EVENTS_MAX, EventHub, TipChanged
+from facechain.node.api.handlers.context import ApiConfig
 from facechain.node.api.routes import ROUTES
-from facechain.node.api.token import TokenFileError, load_or_create_token
 from facechain.node.http_server import ApiListenError, ApiServer
 from facechain.node.keys.private_files import TooOpen
 from facechain.node.wire.limits import MAX_HTTP_FIELD_BYTES, MAX_HTTP_HEADERS, MAX_HTTP_LINE_BYTES

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from facechain.node.api.event_stream import event_view
-from facechain.node.api.events import StoreChanged
+from facechain.node.api.base.events import StoreChanged
+from facechain.node.api.handlers.event_stream import event_view
 from facechain.node.store.errors import StoreFull
 from support.api import serve
 

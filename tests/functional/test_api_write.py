@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.encoding import pack
-from facechain.consensus.object_frames import join_objects
+from facechain.consensus.base.encoding import pack
 from facechain.consensus.statement import Statement
-from facechain.node.client.answers import StatementStatus
+from facechain.node.client.base.answers import StatementStatus
 from facechain.node.mempool import MempoolLimits, allowance
+from facechain.node.wire.object_frames import join_objects
 from support.api import TOKEN, bearer, register, serve
 from support.chain import STRANGER, SUBMITTER, make_stage, seed
 from support.lone_node import LoneNode

@@ -12,8 +12,8 @@ from PIL import Image, ImageOps
 
 from facechain.cli.main import run
 from facechain.node.client import NodeClient
-from facechain.node.client.api import NodeApi
-from facechain.node.client.audited_image import read_image
+from facechain.node.client.auditing.audited_image import read_image
+from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread
 from support.commands import Capture, output
 from support.pictures import make_picture

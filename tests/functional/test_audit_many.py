@@ -82,7 +82,7 @@ def test_a_list_is_read_as_windows_saves_it(
 
 @pytest.mark.usefixtures("faces")
 def test_standard_input_that_is_no_list_is_refused(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
-    monkeypatch.setattr("facechain.cli.audit_many.LIST_BYTES_MAX", 100)
+    monkeypatch.setattr("facechain.cli.registry.audit_many.LIST_BYTES_MAX", 100)
     for data, words in ((make_picture(0).data[:99], "one a line"), (b"a\n" * 51, "at most 100 bytes")):
         monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(data)))
         code, err = failure(capsys, "audit", "-")

@@ -31,7 +31,7 @@ from facechain.cli.testnet.record import NetworkRecord
 from facechain.consensus.kinds import StageType
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.stages import StageRecord
-from facechain.node.client.api import NodeApi
+from facechain.node.client.base.api import NodeApi
 from support.deadline import wait_until
 from support.node_processes import ANY_PORT, NodeProcess, error_line
 from support.pictures import make_picture

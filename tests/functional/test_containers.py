@@ -14,8 +14,8 @@ import yaml
 
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
+from facechain.node.api.auth.token import load_or_create_token
 from facechain.node.api.middleware import OPEN_PATHS
-from facechain.node.api.token import load_or_create_token
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
 from support.api_thread import ApiThread

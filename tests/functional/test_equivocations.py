@@ -10,8 +10,8 @@ import pytest
 
 from facechain.consensus.block import Block
 from facechain.consensus.statement import Statement
-from facechain.node.api.event_stream import event_view
-from facechain.node.api.events import Event
+from facechain.node.api.base.events import Event
+from facechain.node.api.handlers.event_stream import event_view
 from facechain.node.protocol.equivocation import Equivocation
 from facechain.node.service import clock_ms
 from support.api import serve

@@ -10,12 +10,12 @@ import pytest
 
 from facechain.cli.errors import CheckFailedError
 from facechain.cli.main import run
+from facechain.consensus.audit.light import ProvenHeader
+from facechain.consensus.audit.proof_files import RoleFile, encode_frames, encode_headers_file
+from facechain.consensus.audit.state_proof import RoleProof
 from facechain.consensus.kinds import Role
-from facechain.consensus.light import ProvenHeader
-from facechain.consensus.proof_files import RoleFile, encode_frames, encode_headers_file
-from facechain.consensus.state_proof import RoleProof
-from facechain.node.client.api import NodeApi
-from facechain.node.client.header_chain import HeaderChain
+from facechain.node.client.auditing.header_chain import HeaderChain
+from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis
 from support.commands import Capture, failure, output
@@ -169,7 +169,7 @@ def follow(chain: HeaderChain, node: ShownNode) -> None:
 def test_a_reorganisation_of_the_node_is_followed(
     depth: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("facechain.node.client.header_chain.PAGE_HEADERS", 7)
+    monkeypatch.setattr("facechain.node.client.auditing.header_chain.PAGE_HEADERS", 7)
     builder = ChainBuilder(make_genesis())
     blocks = builder.mine_many(60)
     chain, node = HeaderChain(builder.genesis), ShownNode(builder)

@@ -15,9 +15,9 @@ import pytest
 
 from facechain.cli.testnet.founding import PRODUCER, SUBMITTER, found_testnet
 from facechain.cli.testnet.record import NetworkRecord
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.keys.keystore import Keystore, read_key_file
 from support.chain import make_batch

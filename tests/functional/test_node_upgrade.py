@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from facechain.cli.common import network_presets
 from facechain.cli.errors import ExitCode
 from facechain.cli.testnet.founding import ADMINISTRATOR, found_testnet
 from facechain.cli.testnet.founding import PRODUCER as PRODUCER_NAME
@@ -16,6 +15,7 @@ from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.node.service import clock_ms
+from facechain.node.settings import network_presets
 from support.chain import ADMIN, PRODUCER, ChainBuilder, make_genesis
 from support.live import LiveNode, live_node
 from support.node_processes import STOP_SECONDS, NodeProcess, error_line, run_command

@@ -23,7 +23,7 @@ from support.ports import free_ports
 from support.submitting import images
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDERS = ("cli", "consensus", "gan", "node")
+FOLDERS = ("cli", "consensus", "gan", "media", "node")
 PRODUCER_ONLY = ("torch", "torchvision", "sklearn", "safetensors", "matplotlib", "fsspec", "tqdm")
 needs_git = pytest.mark.skipif(not (ROOT / ".git").exists(), reason="this source is no git repository")
 IMPORT_EVERYTHING = """

@@ -14,8 +14,8 @@ import aiohttp
 import pytest
 from aiohttp import WSMsgType
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.node.service import clock_ms
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.connection import Connection

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.node.service import clock_ms
 from facechain.node.settings.kinds import PeerPattern
 from facechain.node.wire.faults import ConnectFailed

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.node.peers.rules import duplicates as peer_duplicates
 from facechain.node.peers.rules.entry import Endpoint
 from facechain.node.service import clock_ms

@@ -11,9 +11,9 @@ from random import Random
 import aiohttp
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import NodeKey
 from facechain.node.peers.link import PeerLink
 from facechain.node.peers.rules.bans import Ban
 from facechain.node.peers.rules.outbound import DialKind

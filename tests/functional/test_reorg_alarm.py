@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.node.api.event_stream import event_view
-from facechain.node.api.events import Event, Subscription
+from facechain.node.api.base.events import Event, Subscription
+from facechain.node.api.handlers.event_stream import event_view
 from facechain.node.chain.reorg_watch import ReorgAlarm
 from facechain.node.chain.state import ChainPolicy
 from support.api import Served, serve

@@ -6,12 +6,12 @@ import aiohttp
 import numpy as np
 import pytest
 
-from facechain.consensus.object_frames import join_objects
 from facechain.consensus.payloads import Retract
 from facechain.node.service import clock_ms
 from facechain.node.wire.faults import Reason
 from facechain.node.wire.limits import MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import Files, GetFiles, GetHeaders, GetHeldFiles, Headers, HeldFiles
+from facechain.node.wire.object_frames import join_objects
 from support.chain import SUBMITTER, ChainBuilder, make_genesis
 from support.live import TOKEN, live_node
 from support.peer import gone, peer_of, receive

@@ -12,14 +12,14 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.consensus.image import decode_image
-from facechain.consensus.manifest_store import find_store, newest_alone, read_manifest
-from facechain.consensus.trustmark import TRUSTMARK, binding_of
-from facechain.consensus.watermark_code import watermark_code
-from facechain.gan.marks.manifest import fingerprint
-from facechain.gan.marks.watermark import embed
-from facechain.node.api import manifest_index
-from facechain.node.api.manifest_index import ManifestIndex
+from facechain.media.marks.manifest import fingerprint
+from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
+from facechain.media.marks.trustmark_code import TRUSTMARK, binding_of
+from facechain.media.pixels.image import decode_image
+from facechain.media.watermark.embedding import embed
+from facechain.media.watermark_code import watermark_code
+from facechain.node.api.base import manifest_index
+from facechain.node.api.base.manifest_index import ManifestIndex
 from support.api import Served, serve, write_objects
 from support.chain import SUBMITTER, seed
 from support.marking import marker

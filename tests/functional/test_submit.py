@@ -9,9 +9,10 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.node.client import NodeClient, UnreachableError, delivery, outbox
-from facechain.node.client.api import NodeApi
+from facechain.node.client import NodeClient, UnreachableError
+from facechain.node.client.base.api import NodeApi
 from facechain.node.client.batch.folder import read_batch
+from facechain.node.client.submitting import delivery, outbox
 from facechain.node.mempool import MempoolLimits
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread

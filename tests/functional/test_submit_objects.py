@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.node import http_server
-from facechain.node.client import objects
+from facechain.node.client.submitting import objects
 from support.commands import Capture, output
 from support.submitting import images, serve, submit
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.main import run
-from facechain.consensus.image import decode_image, pixel_hash
-from facechain.node.api.objects import ObjectFolder
+from facechain.media.pixels.image import decode_image, pixel_hash
+from facechain.node.api.base.objects import ObjectFolder
 from facechain.node.client import NodeClient
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.sealed_files import is_sealed

@@ -15,14 +15,14 @@ from typing import Any
 
 import pytest
 
-from facechain.cli.common.network_presets import PRESETS
 from facechain.cli.testnet.process import clean_environment, own_command
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant
-from facechain.node.client.api import NodeApi
-from facechain.node.client.checkpoints import Checkpoints
+from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.checkpoints import Checkpoints
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.node.settings.network_presets import PRESETS
 from support.chain import keys
 from support.deadline import wait_until
 from support.node_processes import NodeProcess

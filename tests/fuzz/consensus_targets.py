@@ -7,36 +7,36 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, Final
 
-from facechain.consensus import merkle, sparse
-from facechain.consensus.block import Body, Header, SealedHeader
-from facechain.consensus.encoding import pack, unpack
-from facechain.consensus.errors import DecodeError, ProofError
-from facechain.consensus.evidence import Evidence
-from facechain.consensus.image import ImageRejected, decode_for_look, decode_image, pixel_hash
-from facechain.consensus.kinds import Kind
-from facechain.consensus.kv import Delta
-from facechain.consensus.light import ProvenHeader
-from facechain.consensus.links import Link, SeenLink
-from facechain.consensus.manifest_store import find_store, newest_alone, read_manifest
-from facechain.consensus.params import Genesis
-from facechain.consensus.payloads import ImageBatch, decode_payload
-from facechain.consensus.perceptual import perceptual_hash
-from facechain.consensus.picture import PNG_SIGNATURE
-from facechain.consensus.proof_files import (
+from facechain.consensus.audit.checkpoint_chain import Link, SeenLink
+from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.light import ProvenHeader
+from facechain.consensus.audit.proof_files import (
     RoleFile,
     decode_headers_file,
     encode_headers_file,
     verify_role_file,
 )
-from facechain.consensus.proofs import read_checkpoint, verify_evidence
+from facechain.consensus.audit.proofs import read_checkpoint, verify_evidence
+from facechain.consensus.audit.provenance import tell_story
+from facechain.consensus.audit.state_proof import HeaderProof, RoleProof
+from facechain.consensus.base import merkle, sparse
+from facechain.consensus.base.encoding import pack, unpack
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.kv import Delta
+from facechain.consensus.base.sparse import SparseProof
+from facechain.consensus.block import Body, Header, SealedHeader
+from facechain.consensus.kinds import Kind
+from facechain.consensus.params import Genesis
+from facechain.consensus.payloads import ImageBatch, decode_payload
 from facechain.consensus.records import Record, Records
-from facechain.consensus.sparse import SparseProof
 from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
-from facechain.consensus.state_proof import HeaderProof, RoleProof
 from facechain.consensus.statement import Statement, StatementHeader
-from facechain.consensus.story import tell_story
 from facechain.consensus.upgrade import Schedule
 from facechain.consensus.work import bits_to_target, target_to_bits
+from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
+from facechain.media.pixels.image import ImageRejected, decode_for_look, decode_image, pixel_hash
+from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.pixels.picture import PNG_SIGNATURE
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis
 from support.manifests import UNIT, binding, store
 from support.statements import sample_payloads

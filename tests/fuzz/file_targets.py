@@ -18,17 +18,24 @@ from facechain.cli.errors import CheckFailedError, CommandError, NotFoundError, 
 from facechain.cli.testnet.network import _run_file
 from facechain.cli.testnet.process import ProcessId
 from facechain.cli.testnet.record import NetworkRecord, NodeRecord
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import StageType
-from facechain.consensus.signing import LedgerKey
-from facechain.node.api.token import TokenFileError, load_or_create_token
-from facechain.node.client.answers import Account, BlockName, NodeStatus, Proposals, Roles, StatementStatus
-from facechain.node.client.audited_image import open_image
+from facechain.node.api.auth.token import TokenFileError, load_or_create_token
+from facechain.node.client.auditing.audited_image import open_image
+from facechain.node.client.base.answers import (
+    Account,
+    BlockName,
+    NodeStatus,
+    Proposals,
+    Roles,
+    StatementStatus,
+)
+from facechain.node.client.base.http import read_answer
 from facechain.node.client.batch.folder import read_batch
 from facechain.node.client.batch.source import BatchRejected
 from facechain.node.client.batch.stages import StageDraft, read_stage_list
-from facechain.node.client.http import read_answer
-from facechain.node.client.outbox import Draft, Group
+from facechain.node.client.submitting.outbox import Draft, Group
 from facechain.node.keys.keystore import KeystoreError, read_key_file, write_key_file
 from facechain.node.keys.private_files import FILE_MODE
 from facechain.node.maintenance.damage import MaintenanceRefused, StoreDamage
@@ -195,7 +202,7 @@ def _batch_files() -> dict[str, bytes]:
         ]
     )
     record = Record(pixel_hash=picture.pixel_hash, file_hash=picture.file_hash, generator_index=0, cluster=0)
-    from facechain.consensus.hashing import sha256
+    from facechain.consensus.base.hashing import sha256
 
     facts = {
         "format": FORMAT,

@@ -6,17 +6,16 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
+from facechain.consensus.base.encoding import as_bytes, as_list, pack, unpack
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Body, SealedHeader
-from facechain.consensus.encoding import as_bytes, as_list, pack, unpack
-from facechain.consensus.errors import DecodeError, RuleViolation
-from facechain.consensus.hashing import sha256
 from facechain.consensus.kinds import Kind
-from facechain.consensus.object_frames import join_objects
 from facechain.consensus.statement import Statement
-from facechain.node.api.parameters import read_hash, read_uint
-from facechain.node.api.problems import ApiProblem
-from facechain.node.api.read_handlers import read_block_name
-from facechain.node.api.token import carries_token
+from facechain.node.api.auth.token import carries_token
+from facechain.node.api.base.parameters import read_hash, read_uint
+from facechain.node.api.base.problems import ApiProblem
+from facechain.node.api.handlers.read_handlers import read_block_name
 from facechain.node.blocks.index import Place, RecordPlace
 from facechain.node.blocks.pruned_body import PrunedBody, RowSum
 from facechain.node.mining.worker import JOB, REPORT, Job, Report
@@ -58,6 +57,7 @@ from facechain.node.wire.messages import (
     Statements,
     Status,
 )
+from facechain.node.wire.object_frames import join_objects
 from facechain.node.wire.session import Session
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder
 from support.statements import sample_payloads

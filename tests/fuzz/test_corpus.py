@@ -10,7 +10,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.encoding import pack
+from facechain.consensus.base.encoding import pack
 from fuzz.mutation import mutate
 from fuzz.target import KIB, Finding, Form, Target, check, warm_up
 from fuzz.targets import CORPUS, REGRESSIONS, all_targets, kept_inputs

@@ -17,10 +17,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Self, TypeVar
 
-from facechain.consensus.encoding import pack
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.hashing import sha256
-from facechain.consensus.signing import NodeKey, Purpose
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.signing import NodeKey, Purpose
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.faults import PeerFault

@@ -48,7 +48,7 @@ def limits(**values: float) -> Change:
 
 def api_limits(**values: float) -> Change:
     """Give constants of `api.limits` other values."""
-    return constants("node.api.limits", **values)
+    return constants("node.api.base.limits", **values)
 
 
 def default(path: str, **values: object) -> Change:

@@ -172,7 +172,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "api-idle": api_limits(IDLE_SECONDS=FOR_EVER),
     "api-body-time": api_limits(READ_BODY_SECONDS=FOR_EVER),
     "api-numbers": removals.numbers_are_trusted,
-    "api-listeners": constants("node.api.events", LISTENERS_MAX=HUGE),
+    "api-listeners": constants("node.api.base.events", LISTENERS_MAX=HUGE),
     "api-token": patched("node.api.middleware", _check_access=nothing),
 }
 """Every change by its name."""

@@ -152,7 +152,7 @@ def gaps_pass() -> None:
 
 def orphans_are_adopted() -> None:
     """Take every header with an unknown parent for a child of the tip, at whatever height it claims."""
-    from facechain.consensus.errors import Temporary
+    from facechain.consensus.base.errors import Temporary
 
     context_follows("height", "parent_hash", "bits", "median_time_ms")()
     rules = part("consensus.chain")
@@ -190,7 +190,7 @@ def rules_pass(path: str, name: str, *codes: str) -> Change:
     """Pass over some rules that a function checks."""
 
     def check(known: Any, *arguments: Any, **named: Any) -> None:
-        from facechain.consensus.errors import RuleViolation
+        from facechain.consensus.base.errors import RuleViolation
 
         try:
             known(*arguments, **named)
@@ -226,7 +226,7 @@ def all_statements_are_remembered() -> None:
 
 def garbage_is_no_statement() -> None:
     """Pass over what is no statement, whoever sent it."""
-    from facechain.consensus.errors import DecodeError
+    from facechain.consensus.base.errors import DecodeError
     from facechain.consensus.statement import Statement
 
     def on_statements(known: Any, self: Any, peer: int, encoded: Any, now: float) -> Any:
@@ -269,7 +269,7 @@ def places_are_kept() -> None:
 
 def numbers_are_trusted() -> None:
     """Read whatever Python takes for a number."""
-    patched("node.api.parameters", read_uint=lambda text, _what, **_: int(text))()
+    patched("node.api.base.parameters", read_uint=lambda text, _what, **_: int(text))()
 
 
 def no_type_sizes() -> None:

@@ -24,10 +24,10 @@ from typing import Any
 import c2pa
 from PIL import Image
 
-from facechain.consensus.image import file_hash
-from facechain.gan.marks.manifest import REGISTRATION
-from facechain.gan.marks.reading import read_marks
-from facechain.node.client.api import NodeApi
+from facechain.media.marks.manifest import REGISTRATION
+from facechain.media.marks.reading import read_marks
+from facechain.media.pixels.image import file_hash
+from facechain.node.client.base.api import NodeApi
 from marks.copies import COPIES, plain, saved
 from marks.marked_faces import Faces, make_faces
 from support.deadline import wait_until

@@ -31,7 +31,7 @@ from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 RESULTS: Final = Path(__file__).with_name("results.json")
-PACKAGES: Final = ("cli", "consensus", "gan", "node")
+PACKAGES: Final = ("cli", "consensus", "gan", "media", "node")
 DETECTED: Final = frozenset({"killed", "timeout"})
 
 UNIT: Final = "tests/unit/consensus"
@@ -58,7 +58,7 @@ class Mutant:
 
 def suite_of(module: str) -> list[str]:
     """Return the test files that a module's mutants meet."""
-    own = sorted(path.relative_to(ROOT) for path in (ROOT / UNIT).glob(f"test_{Path(module).stem}*.py"))
+    own = sorted(path.relative_to(ROOT) for path in (ROOT / UNIT).rglob(f"test_{Path(module).stem}*.py"))
     return [*map(str, own), *EXTRA_TESTS.get(module, ())]
 
 

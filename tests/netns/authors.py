@@ -15,12 +15,12 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from facechain.cli.errors import CommandError
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import AnyPayload, Cancel
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
-from facechain.node.client.answers import Receipt
-from facechain.node.client.http import NodeRefused
+from facechain.node.client.base.answers import Receipt
+from facechain.node.client.base.http import NodeRefused
 from netns.hosts import HostNode
 from support.chain import make_batch
 

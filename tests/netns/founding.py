@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from facechain.cli.common.network_presets import PRESETS
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant
-from facechain.consensus.signing import LedgerKey
 from facechain.node.keys.keystore import Keystore
 from facechain.node.keys.private_files import create_private_file
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
+from facechain.node.settings.network_presets import PRESETS
 from netns.authors import Author
 from netns.hosts import MINE, HostNode
 from netns.manifest import MINER_EVERY

@@ -21,9 +21,9 @@ from typing import Final
 
 from facechain.cli.errors import CheckFailedError, CommandError
 from facechain.cli.testnet.process import clean_environment, own_command
-from facechain.consensus.signing import NodeKey
-from facechain.node.client.answers import NodeStatus
-from facechain.node.client.api import NodeApi
+from facechain.consensus.base.signing import NodeKey
+from facechain.node.client.base.answers import NodeStatus
+from facechain.node.client.base.api import NodeApi
 from facechain.node.settings.data_dir import DataDir
 from facechain.node.wire.handshake import LocalNode
 from facechain.node.wire.transport import connect

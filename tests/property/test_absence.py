@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from facechain.consensus.absence import AbsenceProof, find_gap
-from facechain.consensus.kv import MissingNode
+from facechain.consensus.audit.absence import AbsenceProof, find_gap
+from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.record_runs import RunStack, run_root, sorted_hashes
 from support.nodes import DictNodes
 

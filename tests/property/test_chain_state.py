@@ -5,11 +5,11 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.errors import RuleViolation
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.base.sparse import update
 from facechain.consensus.kinds import Role, StageType
-from facechain.consensus.kv import Bucket
 from facechain.consensus.payloads import AnyPayload, Cancel, Checkpoint, Retract, RoleApproval
-from facechain.consensus.sparse import update
 from facechain.consensus.state import TREES, state_root, sub_roots, tree_key
 from facechain.consensus.statement import Statement
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, DictState, keys, make_genesis, make_stage

@@ -7,8 +7,8 @@ from functools import cache
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation, Temporary
 from facechain.consensus.payloads import Cancel
 from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore

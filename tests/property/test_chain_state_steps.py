@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation, Temporary
 from facechain.consensus.payloads import AnyPayload, Cancel, Checkpoint
 from facechain.consensus.validation import check_statement
 from facechain.node.chain.state import ChainPolicy, ChainState

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus import history, merkle, sparse
-from facechain.consensus.errors import DecodeError, ProofError
-from facechain.consensus.kv import Bucket, Delta, Overlay
+from facechain.consensus.base import history, merkle, sparse
+from facechain.consensus.base.errors import DecodeError, ProofError
+from facechain.consensus.base.kv import Bucket, Delta, Overlay
 from facechain.consensus.work import MAX_TARGET, bits_to_target, target_to_bits
 from support.nodes import DictNodes
 

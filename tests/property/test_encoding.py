@@ -9,15 +9,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from facechain.consensus.base.encoding import MAX_DEPTH, MAX_ITEMS_DEFAULT, pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.kv import Delta
+from facechain.consensus.base.sparse import SparseProof
 from facechain.consensus.block import Body, Header, SealedHeader
-from facechain.consensus.encoding import MAX_DEPTH, MAX_ITEMS_DEFAULT, pack, unpack
-from facechain.consensus.errors import DecodeError
 from facechain.consensus.kinds import Kind
-from facechain.consensus.kv import Delta
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import decode_payload
 from facechain.consensus.records import Record
-from facechain.consensus.sparse import SparseProof
 from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
 from facechain.consensus.statement import Statement, StatementHeader
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis

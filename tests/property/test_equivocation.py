@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.signing import LedgerKey
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.node.protocol.equivocation import EquivocationKind, EquivocationLimits, Equivocations
 from support.chain import PRODUCER, ChainBuilder, make_genesis, make_stage, seed

@@ -9,10 +9,10 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation
 from facechain.consensus.kinds import Role, RoleAction
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import NEVER_EXPIRES, Statement
 from facechain.node.mempool import Mempool, MempoolFull, MempoolLimits, MempoolRefusal
 from support.ledger import ADMIN, EASY, Ledger, ledger_key

@@ -12,9 +12,10 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.errors import ConsensusError
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.base.signing import LedgerKey, Purpose
 from facechain.consensus.kinds import Kind, Role, StageType
-from facechain.consensus.kv import Bucket
 from facechain.consensus.params import Genesis, Grant, Params, Retarget
 from facechain.consensus.payloads import (
     AnyPayload,
@@ -25,7 +26,6 @@ from facechain.consensus.payloads import (
     Retract,
     RoleApproval,
 )
-from facechain.consensus.signing import LedgerKey, Purpose
 from facechain.consensus.state import OPEN_END, RoleEntry, role_key
 from facechain.consensus.statement import Statement
 from support import reference_rules as page

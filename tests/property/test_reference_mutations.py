@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.signing import LedgerKey, Purpose
 from facechain.consensus.block import Header, seal_header
-from facechain.consensus.errors import ConsensusError
 from facechain.consensus.kinds import Kind, Role, StageType
 from facechain.consensus.payloads import (
     AnyPayload,
@@ -21,7 +22,6 @@ from facechain.consensus.payloads import (
     Retract,
     RoleApproval,
 )
-from facechain.consensus.signing import LedgerKey, Purpose
 from facechain.consensus.statement import Statement
 from facechain.consensus.work import meets_target
 from support import reference_rules as page

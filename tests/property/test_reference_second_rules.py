@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import SEALING_ROLE, Role
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, RoleApproval, ViewGrant
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from support.agreement import A0, A1, A2, FRESH, P0, P1, S0, S1, Pair, quorum_genesis
 from support.reference import Reference

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.errors import RULES
+from facechain.consensus.base.errors import RULES
 from facechain.consensus.kinds import Kind
 from support import reference_rules as page
 from support.agreement import (

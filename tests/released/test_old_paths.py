@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.old_paths import FOLDERS, MOVED, PARTED, new_path
+from facechain.old_paths import DISSOLVED, FOLDERS, MOVED, PARTED, new_path
 from released.records import SURFACE
 
 ROOT = Path(__file__).parents[2]
@@ -28,7 +28,9 @@ def lies_at(path: str) -> bool:
 
 def test_every_recorded_path_leads_to_a_module() -> None:
     assert len(RECORDED) > 300
-    assert [path for path in RECORDED if not lies_at(new_path(path) or path) and path not in PARTED] == []
+    assert [
+        path for path in RECORDED if not lies_at(new_path(path) or path) and path not in {*PARTED, *DISSOLVED}
+    ] == []
 
 
 def test_the_table_leads_to_modules_and_hides_none() -> None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.kinds import SEALING_ROLE, Kind, Role
 from facechain.consensus.payloads import ProtocolUpgrade
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import sign_statement
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState

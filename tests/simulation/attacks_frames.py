@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from facechain.consensus.signing import Purpose, signed_message
+from facechain.consensus.base.signing import Purpose, signed_message
 from facechain.consensus.statement import Statement
 from facechain.node.protocol.equivocation import EquivocationKind
 from facechain.node.wire import messages as wire

@@ -13,10 +13,10 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, seal_header
-from facechain.consensus.errors import DecodeError, RuleViolation
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore

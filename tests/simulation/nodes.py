@@ -15,10 +15,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
+from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.chain import UNLIMITED_REORG
-from facechain.consensus.errors import ConsensusError, RuleViolation, Temporary
-from facechain.consensus.signing import LedgerKey, NodeKey
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import UpgradeNeeded
 from facechain.consensus.validation import earliest_time

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Kind, Role
 from facechain.consensus.payloads import (
     AnyPayload,
@@ -15,7 +16,6 @@ from facechain.consensus.payloads import (
     RoleApproval,
     RoleProposal,
 )
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import BatchHeader, Statement, sign_statement
 from facechain.node.mempool import Submission
 from support.chain import KIND_OF, make_batch

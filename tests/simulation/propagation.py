@@ -28,9 +28,9 @@ from pathlib import Path
 from typing import Final
 
 from facechain.consensus.apply import genesis_block
+from facechain.consensus.base.errors import Temporary
 from facechain.consensus.block import Block, Body, Header, SealedHeader
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.errors import Temporary
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import Cancel
 from facechain.consensus.statement import Statement, sign_statement

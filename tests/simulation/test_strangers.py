@@ -10,9 +10,9 @@ from typing import cast
 
 import pytest
 
+from facechain.consensus.audit.light import LightClient
+from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
-from facechain.consensus.errors import ConsensusError
-from facechain.consensus.light import LightClient
 from facechain.consensus.payloads import Cancel
 from facechain.node.chain.state import ChainState
 from facechain.node.proofs.light import HeaderProver

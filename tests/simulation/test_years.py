@@ -3,9 +3,9 @@
 import random
 from dataclasses import replace
 
-from facechain.cli.common.network_presets import found_params
 from facechain.consensus.validation import HeaderContext, earliest_time, next_bits
 from facechain.consensus.work import block_work
+from facechain.node.settings.network_presets import found_params
 
 from .idle import HASHES_PER_MS, HOUR_MS, Network
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from facechain.consensus.signing import LedgerKey
+from facechain.consensus.base.signing import LedgerKey
 from support.chain import seed
 from support.statements import rotation
 

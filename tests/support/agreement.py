@@ -8,8 +8,9 @@ from functools import cache
 from typing import Any, Final
 
 from facechain.consensus import validation
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
-from facechain.consensus.errors import ConsensusError
 from facechain.consensus.kinds import Role, StageType
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import (
@@ -22,7 +23,6 @@ from facechain.consensus.payloads import (
     RoleApproval,
     ViewGrant,
 )
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS
 from support.chain import (

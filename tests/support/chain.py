@@ -11,16 +11,16 @@ from typing import Any, Final
 
 from facechain.consensus import apply, record_runs, validation
 from facechain.consensus.apply import Checked, Transition
+from facechain.consensus.base.errors import ConsensusError
+from facechain.consensus.base.kv import Bucket, Delta
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.errors import ConsensusError
 from facechain.consensus.kinds import Kind, Role, StageType
-from facechain.consensus.kv import Bucket, Delta
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import PAYLOADS, AnyPayload, ImageBatch, Stage
 from facechain.consensus.record_runs import Run, run_root, sorted_hashes
 from facechain.consensus.records import Record, Records
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import (
     ABSENT,

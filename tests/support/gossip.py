@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import partial
 
+from facechain.consensus.base.errors import ConsensusError
 from facechain.consensus.block import Block
-from facechain.consensus.errors import ConsensusError
 from facechain.consensus.params import Genesis
 from facechain.consensus.statement import Statement
 from facechain.node.chain.intake import Intake

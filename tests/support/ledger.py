@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from facechain.consensus.apply import Checked, Transition, genesis_block
+from facechain.consensus.base.kv import Delta
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree
 from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
-from facechain.consensus.kv import Delta
 from facechain.consensus.params import Genesis, Grant, Params
 from facechain.consensus.payloads import AnyPayload, Cancel, RoleApproval, RoleProposal, Stage
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import StateView
 from facechain.consensus.statement import NEVER_EXPIRES, Statement, sign_statement
 from facechain.consensus.validation import check_body, check_seal, check_statement, connect_block

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from facechain.consensus.audit.light import ProvenHeader, TrustedStart
+from facechain.consensus.audit.state_proof import prove_role_entry
+from facechain.consensus.base.kv import StateReader
 from facechain.consensus.block import Block, Header
 from facechain.consensus.kinds import SEALING_ROLE, Role
-from facechain.consensus.kv import StateReader
-from facechain.consensus.light import ProvenHeader, TrustedStart
 from facechain.consensus.payloads import RoleApproval
 from facechain.consensus.state import prove_history, sub_roots
-from facechain.consensus.state_proof import prove_role_entry
 
 from .chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis
 from .statements import grant, revoke, rotation

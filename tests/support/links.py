@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
+from facechain.consensus.audit.checkpoint_chain import Link
+from facechain.consensus.audit.state_proof import EntryProof
+from facechain.consensus.base.kv import Bucket
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.kinds import Role
-from facechain.consensus.kv import Bucket
-from facechain.consensus.links import Link
 from facechain.consensus.payloads import Checkpoint, RoleApproval, RoleProposal
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import ADMINISTRATORS_KEY, prove_entry, sub_roots
-from facechain.consensus.state_proof import EntryProof
 from facechain.consensus.statement import Statement
 
 from .chain import ChainBuilder, keys, make_genesis

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import LedgerKey, NodeKey
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS
 from facechain.node.service import Addresses, Node, NodeKeys
 from facechain.node.settings.config import NodeConfig

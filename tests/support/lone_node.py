@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Self
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, seal_header
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import AnyPayload
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import NEVER_EXPIRES, BatchHeader, Statement, sign_statement
-from facechain.node.api.events import EventHub, ReceiptChanged, TipChanged
-from facechain.node.api.port import NodeStatus, PeerInfo, StoreTrouble
+from facechain.node.api.base.events import EventHub, ReceiptChanged, TipChanged
+from facechain.node.api.base.port import NodeStatus, PeerInfo, StoreTrouble
 from facechain.node.chain.reorg_watch import ReorgWatch
 from facechain.node.chain.runner import ChainRunner
 from facechain.node.chain.state import ChainState

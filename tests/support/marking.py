@@ -14,11 +14,11 @@ from typing import Any, Self
 
 from PIL import Image
 
-from facechain.gan.marks.certificates import read_certificates, read_key
-from facechain.gan.marks.manifest import Origin
-from facechain.gan.marks.marker import Marker
-from facechain.gan.marks.signing import open_signer
-from facechain.gan.marks.trial_chain import TrialChain, make_trial_chain
+from facechain.media.marks.certificates import read_certificates, read_key
+from facechain.media.marks.manifest import Origin
+from facechain.media.marks.marker import Marker
+from facechain.media.marks.signing import open_signer
+from facechain.media.marks.trial_chain import TrialChain, make_trial_chain
 from support.pictures import make_picture
 
 ORIGIN = Origin(network=b"\x01" * 32, author=b"\x02" * 32, generator=b"\x03" * 32)

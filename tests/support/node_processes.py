@@ -12,8 +12,8 @@ from types import TracebackType
 from typing import Any, Final, Self
 
 from facechain.cli.testnet.process import clean_environment, own_command
-from facechain.node.client.answers import NodeStatus
-from facechain.node.client.api import NodeApi
+from facechain.node.client.base.answers import NodeStatus
+from facechain.node.client.base.api import NodeApi
 from support.deadline import wait_until
 
 START_SECONDS: Final = 120.0

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any, TypeVar
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.block import Block
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.consensus.statement import Statement
 from facechain.node.service import clock_ms
 from facechain.node.wire.connection import Connection

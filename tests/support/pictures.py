@@ -11,11 +11,11 @@ from typing import Any
 import numpy as np
 from PIL import Image
 
-from facechain.consensus.image import decode_image, file_hash, pixel_hash
 from facechain.consensus.payloads import ImageBatch
-from facechain.consensus.perceptual import perceptual_hash
 from facechain.consensus.records import Record, Records
 from facechain.consensus.statement import BatchHeader
+from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
+from facechain.media.pixels.perceptual import perceptual_hash
 from support.chain import make_batch
 
 

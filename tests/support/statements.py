@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from facechain.consensus.base.signing import LedgerKey, Purpose
 from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
 from facechain.consensus.payloads import (
     AnyPayload,
@@ -15,7 +16,6 @@ from facechain.consensus.payloads import (
     RoleProposal,
     ViewGrant,
 )
-from facechain.consensus.signing import LedgerKey, Purpose
 from support.chain import make_batch, make_stage, seed
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import State, state_root, sub_roots
 from facechain.node.chain.votes import Votes
 

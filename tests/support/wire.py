@@ -15,7 +15,7 @@ from typing import Any
 import aiohttp
 from hypothesis import strategies as st
 
-from facechain.consensus.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
 from facechain.node.wire.connection import Connection
 from facechain.node.wire.faults import HandshakeError, WireError
 from facechain.node.wire.fields import (

@@ -7,10 +7,10 @@ from typing import Any
 
 import msgpack
 
-from facechain.consensus.absence_file import AbsenceFile
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.judged_absence import judge_absence
-from facechain.consensus.judgement import Own, Result
+from facechain.consensus.audit.absence_file import AbsenceFile
+from facechain.consensus.audit.judged_absence import judge_absence
+from facechain.consensus.audit.judgement import Own, Result
+from facechain.consensus.base.errors import DecodeError
 from facechain.node.proofs.absence import AbsenceProver
 from facechain.node.proofs.links import LinkProver
 from support.chain import make_genesis, seed

@@ -20,15 +20,15 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from types import ModuleType
 
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.evidence import Evidence
-from facechain.consensus.judgement import Own, Result, judge
+from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.judgement import Own, Result, judge
+from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.payloads import Checkpoint
-from facechain.consensus.proofs import Subject
-from facechain.node.client.api import NodeApi
-from facechain.node.client.audit import audit_hash
-from facechain.node.client.errors import ClientError
-from facechain.node.client.keeper import Keeper
+from facechain.node.client.auditing.audit import audit_hash
+from facechain.node.client.auditing.trust_store import Keeper
+from facechain.node.client.base.api import NodeApi
+from facechain.node.client.base.errors import ClientError
 from support.api_thread import ApiThread
 from support.chain import ADMIN, SUBMITTER, make_genesis
 from support.pictures import make_picture, picture_batch

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from facechain.consensus.evidence import Evidence
-from facechain.consensus.image import decode_image, file_hash, pixel_hash
-from facechain.consensus.judgement import Own
+from facechain.consensus.audit.checkpoint_chain import Link, SeenLink
+from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.judgement import Own
+from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
-from facechain.consensus.links import Link, SeenLink
 from facechain.consensus.params import Genesis
-from facechain.consensus.proofs import Subject
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import State
+from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
 from facechain.node.blocks.block_store import apply_delta
 from facechain.node.chain.state import ChainState
 from facechain.node.proofs.evidence import build_evidence

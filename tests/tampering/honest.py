@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from facechain.consensus.evidence import Evidence
-from facechain.consensus.image import decode_image, file_hash, pixel_hash
-from facechain.consensus.judgement import Result
+from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.judgement import Result
+from facechain.consensus.audit.proofs import Subject
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import Retract
-from facechain.consensus.proofs import Subject
+from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
 from facechain.node.proofs.evidence import build_evidence
 from facechain.node.proofs.links import LinkProver
 from support.chain import SUBMITTER, make_genesis

@@ -15,17 +15,16 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from facechain.consensus.absence import AbsenceProof, Gap, find_gap
+from facechain.consensus.audit.absence import AbsenceProof, Gap, find_gap
+from facechain.consensus.audit.checkpoint_chain import SeenLink
+from facechain.consensus.audit.state_proof import INDEX_ROOT, ROLES_ROOT, HeaderProof, RoleProof
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Body, Header, seal_header
-from facechain.consensus.encoding import pack
-from facechain.consensus.hashing import sha256
-from facechain.consensus.image import decode_image, file_hash, pixel_hash
 from facechain.consensus.kinds import Kind, Role, StageType
-from facechain.consensus.kv import Bucket
 from facechain.consensus.latent import latent_integers
-from facechain.consensus.links import SeenLink
 from facechain.consensus.payloads import AnyPayload, Checkpoint, ProtocolUpgrade, Retract, RoleApproval
-from facechain.consensus.perceptual import perceptual_hash
 from facechain.consensus.record_runs import sorted_hashes
 from facechain.consensus.state import (
     SUB_ROOTS,
@@ -36,8 +35,9 @@ from facechain.consensus.state import (
     sub_roots,
     tree_key,
 )
-from facechain.consensus.state_proof import INDEX_ROOT, ROLES_ROOT, HeaderProof, RoleProof
 from facechain.consensus.statement import Statement, group_id, seed_commitment
+from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
+from facechain.media.pixels.perceptual import perceptual_hash
 from facechain.node.blocks.index import RecordPlace
 from facechain.node.proofs.links import LinkProver
 from support.chain import (

@@ -9,8 +9,8 @@ from ....consensus.payloads import RoleProposal
 from ....consensus.state import OPEN_END, ProposalEntry, RoleEntry, proposal_key, role_key
 from ...proofs.names import names_of
 from ...store.schema import Table, prefix_stop
-from ..limits import PROPOSALS_MAX, ROLE_ENTRIES_MAX
-from ..snapshot import Snapshot
+from ..base.limits import PROPOSALS_MAX, ROLE_ENTRIES_MAX
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .statements import proposal_payload_view
 

@@ -9,8 +9,8 @@ from ....consensus.params import MEDIAN_TIME_SPAN
 from ....consensus.statement import Statement
 from ....consensus.validation import median_time_past
 from ....consensus.work import bits_to_target, block_work
-from ..problems import not_found
-from ..snapshot import Snapshot
+from ..base.problems import not_found
+from ..base.snapshot import Snapshot
 
 JsonObject = dict[str, Any]
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ....consensus.hashing import HASH_BYTES
+from ....consensus.base.hashing import HASH_BYTES
 from ....consensus.kinds import Role
 from ....consensus.state import ENDORSEMENTS_PREFIX, OPEN_END, RoleEntry, role_key
 from ...blocks.vouched import changed_quorums
 from ...store.schema import Table, prefix_stop
-from ..limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
-from ..snapshot import Snapshot
+from ..base.limits import ENDORSED_BLOCKS_MAX, ROLE_ENTRIES_MAX
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import checkpoint_view
 

@@ -6,9 +6,9 @@ from collections import deque
 
 from ....consensus.kinds import Kind
 from ....consensus.payloads import ViewGrant
-from ..limits import GRANTS_MAX
-from ..problems import STATEMENT_NOT_FOUND, not_found
-from ..snapshot import Snapshot
+from ..base.limits import GRANTS_MAX
+from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from ....consensus.search import Search
+from ....consensus.audit.search import Search
 from ...blocks.index import RecordPlace
 from ...proofs.open_batches import OpenBatch
-from ..snapshot import Snapshot
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import RECORD_FIELDS, find_places, image_view, record_view
 

@@ -6,25 +6,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from ....consensus.audit.provenance import disputed_since
+from ....consensus.audit.search import Search
 from ....consensus.kinds import PERMISSIONS, Kind
 from ....consensus.payloads import ImageBatch, Retract, Stage
 from ....consensus.records import NO_CLUSTER, Record
-from ....consensus.search import Search
 from ....consensus.statement import ABSENT, BatchHeader, Statement
-from ....consensus.story import disputed_since
 from ...blocks.index import RecordPlace
 from ...blocks.likeness import Near, Wanted, find_near
 from ...proofs.mentions import Mentions
 from ...proofs.open_batches import OpenBatch
 from ...proofs.standing import Standings
-from ..limits import (
+from ..base.limits import (
     CLAIMS_MAX,
     LOOK_FALSE_MATCH_BOUND,
     LOOK_MATCH_DISTANCE,
     LOOKS_SCANNED_MAX,
 )
-from ..searching import not_registered
-from ..snapshot import Snapshot
+from ..base.searching import not_registered
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject, time_interval
 from .standing import reasons_view, standing_view
 from .statements import stage_view

@@ -9,9 +9,9 @@ from ....consensus.params import Genesis
 from ...chain.reorg_watch import ReorgAlarm, ReorgWatch
 from ...clock_health import ClockTrouble
 from ...settings.genesis_file import GenesisDocument
-from ..objects import ObjectFolder
-from ..port import NodePort, NodeStatus, PeerInfo, StoreTrouble
-from ..snapshot import Snapshot
+from ..base.objects import ObjectFolder
+from ..base.port import NodePort, NodeStatus, PeerInfo, StoreTrouble
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .equivocations import counts_view
 from .images import checkpoint_view

@@ -7,19 +7,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TypeAlias
 
+from ....consensus.audit.outcome import result_of
+from ....consensus.audit.search import Search
 from ....consensus.kinds import Kind, StageType
-from ....consensus.outcome import result_of
 from ....consensus.payloads import Stage
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Records
-from ....consensus.search import Search
 from ....consensus.state import StageEntry
 from ...blocks.index import Place, RecordPlace
 from ...proofs.open_batches import OpenBatch
 from ...proofs.standing import Standings
 from ...store.schema import Table
-from ..objects import ObjectFolder
-from ..problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
-from ..snapshot import Snapshot
+from ..base.objects import ObjectFolder
+from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem, not_found
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import image_view
 from .statements import batch_view, stage_view

@@ -1,11 +1,11 @@
-"""How an image, a batch or a stage stands, as JSON: the judgement of `consensus.outcome`."""
+"""How an image, a batch or a stage stands, as JSON: the judgement of `consensus.audit.outcome`."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from ....consensus.outcome import Outcome, Registration, outcome_of
-from ....consensus.standing import Cause, Reason, Severity
+from ....consensus.audit.outcome import Outcome, Registration, outcome_of
+from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 
 

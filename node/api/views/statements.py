@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from ....consensus.audit.names import name_in
 from ....consensus.kinds import RoleAction
-from ....consensus.names import name_in
 from ....consensus.payloads import (
     AnyPayload,
     Attestation,
@@ -25,8 +25,8 @@ from ....consensus.payloads import (
 from ....consensus.statement import ABSENT, NEVER_EXPIRES, BatchHeader, Statement
 from ...blocks.index import Place
 from ...mempool import Drop
-from ..problems import STATEMENT_NOT_FOUND, not_found
-from ..snapshot import Snapshot
+from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2

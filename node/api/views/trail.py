@@ -8,16 +8,16 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
+from ....consensus.audit.outcome import result_of
 from ....consensus.kinds import Kind, StageType
-from ....consensus.outcome import result_of
 from ....consensus.payloads import Stage
 from ....consensus.statement import ABSENT, Statement
 from ...blocks.index import Place
 from ...proofs.mentions import Mentions
 from ...proofs.standing import Standings
-from ..limits import TRAIL_STEPS_MAX
-from ..problems import STATEMENT_NOT_FOUND, not_found
-from ..snapshot import Snapshot
+from ..base.limits import TRAIL_STEPS_MAX
+from ..base.problems import STATEMENT_NOT_FOUND, not_found
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .standing import reasons_view
 from .statements import batch_view, stage_view

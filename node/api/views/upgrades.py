@@ -7,8 +7,8 @@ from collections.abc import Collection
 from ....consensus.state import upgrade_prefix
 from ...chain.state import ChainState
 from ...store.schema import Table, prefix_stop
-from ..limits import UPGRADE_REQUESTS_MAX
-from ..snapshot import Snapshot
+from ..base.limits import UPGRADE_REQUESTS_MAX
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 KEY_BYTES = 32

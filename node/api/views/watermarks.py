@@ -6,8 +6,8 @@ from itertools import islice
 
 from ...blocks.commitments import records_with
 from ...blocks.index import RecordPlace
-from ..limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
-from ..snapshot import Snapshot
+from ..base.limits import CLAIMS_MAX, WATERMARKED_BATCHES_MAX
+from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 from .images import claim_view
 

@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, cast
 
-from ....consensus.hashing import HASH_BYTES
+from ....consensus.base.hashing import HASH_BYTES
 from .examining import ImageFacts, examine_names
 from .listed import ListedImages
 from .source import BatchRejected, Source

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ....consensus.image import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
-from ....consensus.perceptual import perceptual_hash
-from ..small_pictures import read_together
+from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
+from ....media.pixels.perceptual import perceptual_hash
+from ....media.pixels.small_pictures import read_together
 from .source import BatchRejected, Source
 
 GROUP_BYTES: Final = 2**20

@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from ....consensus.hashing import sha256
+from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
-from ....consensus.watermark_code import NUMBERING_FILE
+from ....media.watermark_code import NUMBERING_FILE
 from .examining import ImageFacts
 from .images import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .listed import ListedImages

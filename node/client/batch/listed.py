@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from ....consensus.image import MAX_FILE_BYTES
+from ....media.pixels.image import MAX_FILE_BYTES
 from .bounded_files import read_file
 from .source import HEAD_BYTES, BatchRejected
 

@@ -10,8 +10,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from ....consensus.errors import DecodeError
-from ....consensus.watermark_code import NUMBERING_FILE, Numbering
+from ....consensus.base.errors import DecodeError
+from ....media.watermark_code import NUMBERING_FILE, Numbering
 from .listed import ListedImages
 from .source import BatchRejected, Source
 

@@ -12,9 +12,9 @@ from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
-from ....consensus.archive import MAX_NESTED_BYTES, MAX_NESTING, NESTED_MEMORY_BYTES, is_archive_name
-from ....consensus.image import MAX_FILE_BYTES
-from ....consensus.picture import describe_bytes, format_of
+from ....media.files.archive import MAX_NESTED_BYTES, MAX_NESTING, NESTED_MEMORY_BYTES, is_archive_name
+from ....media.pixels.image import MAX_FILE_BYTES
+from ....media.pixels.picture import describe_bytes, format_of
 from .listed import ListedImages
 from .source import (
     HEAD_BYTES,

@@ -16,8 +16,8 @@ from .folder import read_objects
 from .source import BatchRejected
 
 if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
-    from ....consensus.signing import LedgerKey
     from .folder import BatchFolder
 
 SEALED_BYTES_MAX: Final = 4 << 20
@@ -30,7 +30,7 @@ def sealed_records(folder: BatchFolder, author: LedgerKey) -> Records:
     Raises:
         BatchRejected: an image is too large for a node once it is sealed, or has changed.
     """
-    from ....consensus.hashing import sha256
+    from ....consensus.base.hashing import sha256
     from ....consensus.records import Records
 
     key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
@@ -51,7 +51,7 @@ def read_sealed_objects(
     key: bytes, folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
     """Return (file hash, bytes) of every sealed image once, as `read_objects` does of plain ones."""
-    from ....consensus.hashing import sha256
+    from ....consensus.base.hashing import sha256
 
     sealed = (seal(data, key) for _, data in read_objects(folder))
     named = ((sha256(data), data) for data in sealed)

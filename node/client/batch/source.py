@@ -15,10 +15,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, BinaryIO, Final, Protocol
 
-from ....consensus.archive import ArchiveUnreadable, list_members, open_member, open_zip
-from ....consensus.file_names import LITTER_FOLDERS, LITTER_NAMES, is_litter, litter_of
-from ....consensus.image import MAX_FILE_BYTES
-from ..errors import UsageError
+from ....media.files.archive import ArchiveUnreadable, list_members, open_member, open_zip
+from ....media.files.file_names import LITTER_FOLDERS, LITTER_NAMES, is_litter, litter_of
+from ....media.pixels.image import MAX_FILE_BYTES
+from ..base.errors import UsageError
 from .bounded_files import read_file
 
 FILES_MAX: Final = 2**21

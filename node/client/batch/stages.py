@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from ....consensus.errors import DecodeError
+from ....consensus.base.errors import DecodeError
 from ....consensus.kinds import StageType
 from ....consensus.payloads import Stage
 from .source import BatchRejected

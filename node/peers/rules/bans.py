@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
-from ....consensus.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from ....consensus.base.encoding import U64, as_array, as_bool, as_text, as_uint, pack, unpack
 from ...settings.kinds import PeerPattern
 from ...wire.faults import Reason
 from ...wire.limits import (
@@ -42,7 +42,7 @@ class Offence:
 
 
 RULE_BROKEN: Final = Offence(points=BAN_SCORE, ban_ms=BAN_SECONDS * 1_000)
-"""A rule of the chain that is punished (`consensus.errors.RULES`): nobody breaks one by accident."""
+"""A rule of the chain that is punished (`consensus.base.errors.RULES`): nobody breaks one by accident."""
 
 _BAD_FRAME: Final = Offence(points=BAN_SCORE, ban_ms=PROTOCOL_BAN_SECONDS * 1_000)
 _UNASKED: Final = Offence(points=BAN_SCORE // 2, ban_ms=PROTOCOL_BAN_SECONDS * 1_000)

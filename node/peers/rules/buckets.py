@@ -7,8 +7,8 @@ table only, and those of one network group a few of the tried table.
 
 from __future__ import annotations
 
-from ....consensus.encoding import pack
-from ....consensus.hashing import tagged_hash
+from ....consensus.base.encoding import pack
+from ....consensus.base.hashing import tagged_hash
 from ...wire.address_groups import Reach, network_group, reach_of
 from .entry import AddressEntry, Endpoint, PeerPolicy, RandomSource
 

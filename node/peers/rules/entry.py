@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from ....consensus.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
+from ....consensus.base.encoding import U16, U64, as_array, as_bool, as_text, as_uint, pack, unpack
 from ...wire.limits import (
     ADDRESS_HORIZON_SECONDS,
     ADDRESS_SLOTS,

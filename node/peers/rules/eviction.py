@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from ....consensus.hashing import tagged_hash
+from ....consensus.base.hashing import tagged_hash
 from ...protocol.actions import PeerId
 from ...wire.limits import (
     PROTECTED_BY_AGE_SHARE,

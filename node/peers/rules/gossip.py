@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from ....consensus.encoding import pack
-from ....consensus.hashing import tagged_hash
+from ....consensus.base.encoding import pack
+from ....consensus.base.hashing import tagged_hash
 from ...protocol.actions import PeerId
 from ...wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRESSES
 from ...wire.messages import Address

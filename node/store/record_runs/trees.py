@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from threading import Lock
 from typing import TYPE_CHECKING, Final
 
-from ....consensus import merkle
-from ....consensus.absence import Gap, find_gap
-from ....consensus.kv import MissingNode
+from ....consensus.audit.absence import Gap, find_gap
+from ....consensus.base import merkle
+from ....consensus.base.kv import MissingNode
 from ....consensus.record_runs import LEAF_HASHES, Run, leaf_hashes
 from ..port import Reader
 from ..schema import Table, height_key

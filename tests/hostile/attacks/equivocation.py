@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from facechain.consensus.signing import LedgerKey
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.node.service import clock_ms
 from facechain.node.wire import messages as wire

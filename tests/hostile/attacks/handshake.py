@@ -6,7 +6,7 @@ import asyncio
 import dataclasses
 from typing import Any
 
-from facechain.consensus.signing import Purpose
+from facechain.consensus.base.signing import Purpose
 from facechain.node.wire import messages as wire
 from facechain.node.wire.codec import encode
 from hostile.arena import Arena

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
-from facechain.consensus.signing import LedgerKey
 from facechain.node.service import clock_ms
 from facechain.node.wire import messages as wire
 from hostile.arena import HEARTBEAT_MS, INSIDER, SPACING_MS, Arena

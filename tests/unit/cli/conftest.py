@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import LedgerKey
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, make_genesis

@@ -17,7 +17,7 @@ from facechain.cli.errors import (
     UsageError,
     report,
 )
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 
 
 def os_error(number: int, filename: str | None = None) -> OSError:

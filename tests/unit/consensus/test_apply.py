@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from facechain.consensus.apply import Transition, first_bits, genesis_block
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.signing import LedgerKey, Purpose, signed_message
 from facechain.consensus.block import NO_SEAL
-from facechain.consensus.errors import RuleViolation
 from facechain.consensus.kinds import PERMISSIONS, Kind, Role, StageType
 from facechain.consensus.params import Params, Retarget
 from facechain.consensus.payloads import (
@@ -22,7 +23,6 @@ from facechain.consensus.payloads import (
     RoleApproval,
     ViewGrant,
 )
-from facechain.consensus.signing import LedgerKey, Purpose, signed_message
 from facechain.consensus.state import MAX_INTERVALS, OPEN_END, RoleEntry
 from facechain.consensus.statement import ABSENT, Statement
 from facechain.consensus.validation import check_statement

@@ -9,7 +9,10 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus import merkle
+from facechain.consensus.base import merkle
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import tagged_hash
 from facechain.consensus.block import (
     BODY_TAG,
     EMPTY_BODY,
@@ -21,9 +24,6 @@ from facechain.consensus.block import (
     SealedHeader,
     seal_header,
 )
-from facechain.consensus.encoding import pack
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.hashing import tagged_hash
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_stage, seed
 from support.sha256 import BLOCK_BYTES, CountingSha256
 

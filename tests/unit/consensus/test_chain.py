@@ -9,9 +9,9 @@ from dataclasses import replace
 import pytest
 
 from facechain.consensus import chain as chain_module
+from facechain.consensus.base.errors import DecodeError, RuleViolation, Temporary
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.chain import BlockTree
-from facechain.consensus.errors import DecodeError, RuleViolation, Temporary
 from support.chain import ChainBuilder, easy_params, make_genesis, seed
 from support.trees import TreeBuilder, header
 

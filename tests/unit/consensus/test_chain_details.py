@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import HEADER_BYTES
 from facechain.consensus.chain import BlockTree, HeaderNode, context_headers, header_context
-from facechain.consensus.errors import RuleViolation, Temporary
 from facechain.consensus.validation import next_bits
 from support.chain import PRODUCER, ChainBuilder, easy_params, make_genesis, seed
 from support.trees import TreeBuilder, header

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.encoding import pack, unpack
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.hashing import sha256
+from facechain.consensus.base.encoding import pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import (
     _RANGES,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.encoding import pack, unpack
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.encoding import pack, unpack
+from facechain.consensus.base.errors import DecodeError
 from facechain.consensus.kinds import Kind, Role, RoleAction, StageType
 from facechain.consensus.payloads import (
     MAX_BATCH_RECORDS,

@@ -5,11 +5,13 @@ from __future__ import annotations
 from dataclasses import fields
 from pathlib import Path
 
-from facechain.consensus import block, encoding, image, params, payloads, picture, state, statement
-from facechain.consensus.errors import RULES
+from facechain.consensus import block, params, payloads, state, statement
+from facechain.consensus.base import encoding
+from facechain.consensus.base.errors import RULES
+from facechain.consensus.base.signing import Purpose
 from facechain.consensus.kinds import PERMISSIONS, Kind, Role, RoleAction, StageType
 from facechain.consensus.params import _RANGES, _WIDTHS, Params
-from facechain.consensus.signing import Purpose
+from facechain.media.pixels import image, picture
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text(encoding="utf-8")
 

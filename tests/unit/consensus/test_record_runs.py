@@ -6,9 +6,9 @@ import hashlib
 
 import pytest
 
-from facechain.consensus import merkle
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.kv import MissingNode
+from facechain.consensus.base import merkle
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.kv import MissingNode
 from facechain.consensus.record_runs import (
     EMPTY_ROOT,
     FAN,

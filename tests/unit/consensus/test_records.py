@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus import merkle
-from facechain.consensus.errors import DecodeError, ProofError
+from facechain.consensus.base import merkle
+from facechain.consensus.base.errors import DecodeError, ProofError
 from facechain.consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from support.chain import make_records
 

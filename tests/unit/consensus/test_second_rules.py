@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 from nacl.bindings import crypto_core_ed25519_add
 
-from facechain.consensus import ed25519
-from facechain.consensus.errors import DecodeError, RuleViolation
+from facechain.consensus.base import ed25519
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant, check_genesis
 from facechain.consensus.payloads import AnyPayload, Cancel, ProtocolUpgrade, RoleApproval, ViewGrant
 from facechain.consensus.quota import SPARE_BYTES, AuthorDay, count_statement
 from facechain.consensus.role_changes import REVOCATION_DAYS
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import Schedule, UpgradeNeeded, blocks_of_days, has_second_rules
 from facechain.consensus.validation import earliest_time

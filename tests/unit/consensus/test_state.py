@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus import merkle, sparse
-from facechain.consensus.encoding import pack
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base import merkle, sparse
+from facechain.consensus.base.encoding import pack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.kinds import Kind, Role
-from facechain.consensus.kv import Bucket
 from facechain.consensus.state import (
     EMPTY_INDEX_ROOT,
     OPEN_END,

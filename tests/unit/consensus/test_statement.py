@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.encoding import pack, unpack
-from facechain.consensus.errors import DecodeError
-from facechain.consensus.hashing import tagged_hash
+from facechain.consensus.base.encoding import pack, unpack
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.hashing import tagged_hash
+from facechain.consensus.base.signing import Purpose, signed_message
 from facechain.consensus.kinds import Kind
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import Purpose, signed_message
 from facechain.consensus.statement import (
     MAX_HEADER_BYTES,
     BatchHeader,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import DecodeError, RuleViolation
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import ProtocolUpgrade, RoleApproval
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.consensus.upgrade import SUPPORTED_VERSIONS, Schedule, UpgradeNeeded
 from support.chain import ADMIN, PRODUCER, ChainBuilder, keys, make_genesis

@@ -10,10 +10,10 @@ import pytest
 
 from facechain.consensus import validation
 from facechain.consensus.apply import Checked
+from facechain.consensus.base.errors import RULES, RuleViolation, Temporary
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.block import Block, Body, SealedHeader
 from facechain.consensus.chain import HeaderNode
-from facechain.consensus.errors import RULES, RuleViolation, Temporary
-from facechain.consensus.hashing import sha256
 from facechain.consensus.kinds import Kind, Role
 from facechain.consensus.params import Params, Retarget
 from facechain.consensus.payloads import Cancel, ProtocolUpgrade, RoleApproval

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from facechain.consensus.apply import Checked
+from facechain.consensus.base.errors import DecodeError, RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block, Body, Header, SealedHeader
-from facechain.consensus.errors import DecodeError, RuleViolation
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.state import RoleEntry
 from facechain.consensus.statement import ABSENT, Statement, seed_commitment
 from facechain.consensus.upgrade import UpgradeNeeded

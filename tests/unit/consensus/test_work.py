@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import DecodeError, RuleViolation
+from facechain.consensus.base.errors import DecodeError, RuleViolation
 from facechain.consensus.work import MAX_TARGET, bits_to_target, block_work, meets_target, target_to_bits
 from support import vectors
 

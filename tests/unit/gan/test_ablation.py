@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
-from facechain.cli.ablation import ablation
+from facechain.cli.production.ablation import ablation
 from facechain.gan import ablation as study
 from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError

@@ -9,15 +9,15 @@ import pytest
 from click.testing import CliRunner, Result
 
 from facechain.cli import producer
-from facechain.cli import train as producer_train
 from facechain.cli.main import run
+from facechain.cli.production import train as producer_train
 from facechain.gan.device import CHOICES
 from facechain.gan.faces.embedded import open_generator
-from facechain.gan.marks.reading import read_marks
 from facechain.gan.model.checkpoints import newest_state
 from facechain.gan.model.presets import PRESETS
 from facechain.gan.training.run_lock import held
 from facechain.gan.training.runs import DEFAULT_CHECKPOINT_IMAGES, DEFAULT_HOLDOUT_SHARE
+from facechain.media.marks.reading import read_marks
 from support.deadline import wait_until
 from support.faces import made_faces, write_folder, write_zip
 

@@ -10,8 +10,8 @@ from facechain.gan.model.checkpoints import load_generator
 from facechain.gan.privacy.report import data_of_run
 from facechain.gan.stages import read_stages
 from facechain.gan.training.own_settings import read_own_settings
-from facechain.node.client.errors import UsageError
-from facechain.node.client.header_chain import HeaderChain
+from facechain.node.client.auditing.header_chain import HeaderChain
+from facechain.node.client.base.errors import UsageError
 
 FAR_TOO_LARGE = 2**40
 """Bytes; the files are holes, which take no room on the disk."""

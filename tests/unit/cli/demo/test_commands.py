@@ -17,9 +17,9 @@ from facechain.cli.demo.faces import (
 )
 from facechain.cli.demo.story import EXIT_CODES, Demonstration, Outcome
 from facechain.cli.main import run
-from facechain.consensus.image import decode_image, pixel_hash
-from facechain.consensus.perceptual import MATCH_DISTANCE, hamming, perceptual_hash
 from facechain.consensus.records import Record
+from facechain.media.pixels.image import decode_image, pixel_hash
+from facechain.media.pixels.perceptual import MATCH_DISTANCE, hamming, perceptual_hash
 from support.faces import made_faces
 
 

@@ -10,7 +10,7 @@ from facechain.cli.testnet.founding import PRODUCER, SUBMITTER, WALLET_KEYS, fou
 from facechain.cli.testnet.network import TrialNetwork
 from facechain.cli.testnet.record import NetworkRecord
 from facechain.consensus.kinds import Role
-from facechain.node.api.tokens import Scope, Tokens
+from facechain.node.api.auth.tokens import Scope, Tokens
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 

@@ -11,7 +11,7 @@ from facechain.cli.testnet.branches import Branch, Tip
 from facechain.cli.testnet.node_view import NodeView
 from facechain.cli.testnet.record import NetworkRecord, NodeRecord, node_names
 from facechain.cli.testnet.view import HEADINGS, NARROW, as_json, branch_names, drawn, rows, summary
-from facechain.node.client.answers import NodeStatus
+from facechain.node.client.base.answers import NodeStatus
 
 MAIN, SIDE = b"\xaa" * 32, b"\xbb" * 32
 

@@ -6,11 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from facechain.consensus.image import decode_image, pixel_hash
-from facechain.consensus.perceptual import perceptual_hash
 from facechain.consensus.records import Records
-from facechain.consensus.watermark.reading import read_whole
-from facechain.consensus.watermark_code import watermark_code
 from facechain.gan.batch.engine import LocalEngine
 from facechain.gan.batch.filter import Verdict
 from facechain.gan.batch.imagestore import ImageStore
@@ -20,16 +16,21 @@ from facechain.gan.batch.selection import select_images
 from facechain.gan.clusters.clustering import ClusteringOptions, SmallClusters
 from facechain.gan.data.datasets import Pixels
 from facechain.gan.device import Device
-from facechain.gan.errors import BatchFolderError, CheckpointError, ConfigError, FilterError, MarkError
+from facechain.gan.errors import BatchFolderError, CheckpointError, ConfigError, FilterError
 from facechain.gan.faces.embedded import ASSETS, EARLIER, MAX_EMBEDDED_BYTES, export_generator, open_generator
 from facechain.gan.faces.generation import Renderer, encode_png
-from facechain.gan.marks.reading import read_marks
-from facechain.gan.marks.watermarking import OWN
 from facechain.gan.model.checkpoints import LoadedGenerator, load_generator, save_generator
 from facechain.gan.model.config import hash_of_parts
 from facechain.gan.model.networks import make_generator
 from facechain.gan.model.presets import TINY
 from facechain.gan.stages import read_stages
+from facechain.media.errors import MarkError
+from facechain.media.marks.reading import read_marks
+from facechain.media.marks.watermarking import OWN
+from facechain.media.pixels.image import decode_image, pixel_hash
+from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.media.watermark.reading import read_whole
+from facechain.media.watermark_code import watermark_code
 from facechain.node.client.batch.folder import read_batch
 from support.marking import marker
 

@@ -10,8 +10,8 @@ import pytest
 from click.testing import CliRunner, Result
 
 from facechain.cli.errors import ExitCode
-from facechain.cli.expression import PRESETS, expression
 from facechain.cli.main import run
+from facechain.cli.production.expression import PRESETS, expression
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.expression import config
 from facechain.gan.expression.classes import CLASSES

@@ -4,7 +4,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from facechain.cli.evaluate import evaluate as command
+from facechain.cli.production.evaluate import evaluate as command
 from facechain.gan.errors import ReportError
 from facechain.gan.metrics.measure import Measure
 from facechain.gan.stages import read_stages

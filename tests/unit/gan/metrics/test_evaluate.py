@@ -6,8 +6,8 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 
-from facechain.cli.evaluate import NETWORKS
-from facechain.cli.evaluate import evaluate as command
+from facechain.cli.production.evaluate import NETWORKS
+from facechain.cli.production.evaluate import evaluate as command
 from facechain.gan.device import Device
 from facechain.gan.errors import CheckpointError, DatasetError
 from facechain.gan.metrics.evaluate import EvaluationOptions, evaluate

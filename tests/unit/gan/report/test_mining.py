@@ -1,6 +1,6 @@
 import pytest
 
-from facechain.cli.report import mine_blocks
+from facechain.cli.production.report import mine_blocks
 from facechain.consensus.block import Header
 from facechain.consensus.records import RECORD_BYTES
 from facechain.gan.report.mining import MinedBlocks, rows

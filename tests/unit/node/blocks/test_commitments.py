@@ -1,6 +1,6 @@
 """The batches that a watermark names are found by their seed, also after a reorganisation and after pruning."""
 
-from facechain.consensus.watermark_code import watermark_code
+from facechain.media.watermark_code import watermark_code
 from facechain.node.blocks.commitments import Commitments, records_with
 from facechain.node.blocks.index import ChainReader, Place
 from facechain.node.chain.state import ChainState

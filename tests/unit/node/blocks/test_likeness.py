@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from facechain.consensus.perceptual import hamming
+from facechain.media.pixels.perceptual import hamming
 from facechain.node.blocks import likeness
 from facechain.node.blocks.index import Place, RecordPlace
 from facechain.node.blocks.likeness import Near, Wanted, find_near

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation, Temporary
 from facechain.consensus.header_node import PastNode
 from facechain.node.chain import header_load, past_headers
 from facechain.node.chain.state import ChainState

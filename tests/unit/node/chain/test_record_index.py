@@ -7,11 +7,11 @@ from collections.abc import Sequence
 import pytest
 
 from facechain.consensus import record_runs as rules
-from facechain.consensus.absence_file import AbsenceFile
+from facechain.consensus.audit.absence_file import AbsenceFile
+from facechain.consensus.audit.judged_absence import judge_absence
+from facechain.consensus.audit.judgement import Own, Result
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.block import Block
-from facechain.consensus.judged_absence import judge_absence
-from facechain.consensus.judgement import Own, Result
-from facechain.consensus.kv import Bucket
 from facechain.consensus.payloads import ProtocolUpgrade
 from facechain.consensus.state import record_index
 from facechain.node.blocks import index

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation
 from facechain.consensus.kinds import Role
 from facechain.consensus.payloads import Cancel, Checkpoint
 from facechain.node.chain.runner import ChainRunner

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import RuleViolation
+from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.kinds import Role
 from facechain.node.chain.state import ChainState
 from facechain.node.store.memory import MemoryStore

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.kv import Bucket
+from facechain.consensus.base.kv import Bucket
 from facechain.node.blocks.index import HEADER_FLAG_INVALID, TIP_KEY
 from facechain.node.chain import self_check
 from facechain.node.chain.self_check import StoreUnsound

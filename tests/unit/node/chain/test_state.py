@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.errors import ConsensusError, RuleViolation, Temporary
 from facechain.consensus.block import Block, Body
-from facechain.consensus.errors import ConsensusError, RuleViolation, Temporary
 from facechain.consensus.payloads import Cancel, Checkpoint, Retract
 from facechain.node.blocks.index import Place, RecordPlace
 from facechain.node.chain import state as state_module

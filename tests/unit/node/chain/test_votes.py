@@ -7,9 +7,9 @@ from dataclasses import dataclass
 
 import pytest
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Checkpoint
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
 from facechain.node.chain.state import ChainPolicy, ChainState
 from facechain.node.chain.votes import VOTES_EACH

@@ -5,8 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.errors import DecodeError
-from facechain.node.client import AsyncNodeClient, CheckFailedError, RefusedError, UsageError, delivery
+from facechain.consensus.base.errors import DecodeError
+from facechain.node.client import AsyncNodeClient, CheckFailedError, RefusedError, UsageError
+from facechain.node.client.submitting import delivery
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis

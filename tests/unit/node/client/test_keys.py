@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
 from facechain.node.client import ClientError, NotFoundError, RefusedError, UsageError, read_key
 from facechain.node.keys.keystore import write_key_file
 from support.chain import SUBMITTER

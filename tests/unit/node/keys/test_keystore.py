@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ec import SECP256R1, generate_private_key
 
-from facechain.consensus.signing import LedgerKey, NodeKey
+from facechain.consensus.base.signing import LedgerKey, NodeKey
 from facechain.node.keys import pkcs8
 from facechain.node.keys.keystore import (
     KeyFileInvalid,

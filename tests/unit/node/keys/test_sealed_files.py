@@ -2,7 +2,7 @@ import hashlib
 
 import pytest
 
-from facechain.node.api.limits import OBJECT_BYTES_MAX
+from facechain.node.api.base.limits import OBJECT_BYTES_MAX
 from facechain.node.client.batch.sealing import SEALED_BYTES_MAX
 from facechain.node.keys.sealed_files import (
     CHUNK_BYTES,

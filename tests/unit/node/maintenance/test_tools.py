@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.encoding import pack
+from facechain.consensus.base.encoding import pack
 from facechain.node.blocks.index import ChainReader, Place
 from facechain.node.blocks.pruned_body import PrunedBody
 from facechain.node.chain.runner import open_tip

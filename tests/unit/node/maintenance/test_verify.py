@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.kv import Bucket, Delta
+from facechain.consensus.base.kv import Bucket, Delta
 from facechain.node.blocks.index import TIP_KEY
 from facechain.node.chain.state import ChainState
 from facechain.node.maintenance.damage import MaintenanceRefused, StoreDamage

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block
-from facechain.consensus.errors import RuleViolation
 from facechain.consensus.kinds import Role, RoleAction
 from facechain.consensus.statement import Statement
 from facechain.consensus.validation import check_statement

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import RuleViolation
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
-from facechain.consensus.signing import LedgerKey
 from facechain.node.mempool import Drop, Mempool
 from facechain.node.mempool.limits import MempoolRefusal
 from facechain.node.mempool.trial import ALONE_BLOCKS, ALONE_SPACINGS, Tip, lone_sealer

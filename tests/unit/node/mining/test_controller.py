@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation
 from facechain.consensus.block import Block, Body, Header
-from facechain.consensus.errors import RuleViolation
 from facechain.consensus.kinds import Role
 from facechain.node.mining.controller import TEMPLATE_SECONDS_MAX, MinerController
 from support.deadline import eventually

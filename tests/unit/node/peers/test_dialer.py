@@ -10,8 +10,8 @@ from typing import cast
 
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.params import Genesis
-from facechain.consensus.signing import NodeKey
 from facechain.node.peers import dialer
 from facechain.node.peers.dialer import Dialer
 from facechain.node.peers.door import PeerDoor

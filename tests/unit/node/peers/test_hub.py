@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from facechain.consensus.base.signing import NodeKey
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.chain import HeaderNode
 from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import NodeKey
 from facechain.node.peers import inbox as hub_inbox
 from facechain.node.peers import link as peer_link
 from facechain.node.peers import work as hub_work

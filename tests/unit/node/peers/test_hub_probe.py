@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
 from facechain.node.peers import hub
 from facechain.node.service import clock_ms
 from facechain.node.wire.connection import Connection

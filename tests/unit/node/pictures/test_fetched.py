@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from facechain.consensus.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 from facechain.node.pictures import fetched
 from facechain.node.pictures.fetched import FetchedImages
 

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from facechain.consensus.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 from facechain.node.pictures import hashed_files
 from facechain.node.pictures.hashed_files import HashedFiles
 

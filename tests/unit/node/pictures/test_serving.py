@@ -1,6 +1,6 @@
 """Images that peers ask for: how many a peer gets in a time."""
 
-from facechain.consensus.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 from facechain.node.pictures import serving
 from facechain.node.pictures.folders import ImageFolders
 from facechain.node.pictures.hidden import hide

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from facechain.consensus.judgement import Result
+from facechain.consensus.audit.judgement import Result
+from facechain.consensus.audit.proofs import Subject
 from facechain.consensus.payloads import Retract
-from facechain.consensus.proofs import Subject
 from facechain.node.blocks.index import ChainReader
 from facechain.node.proofs.judgement import judge_places
 from facechain.node.store.errors import StoreError

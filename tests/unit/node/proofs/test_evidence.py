@@ -2,12 +2,12 @@ from dataclasses import replace
 
 import pytest
 
-from facechain.consensus.evidence import Evidence
-from facechain.consensus.image import decode_image, file_hash, pixel_hash
+from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.proofs import LAYERS, Status, Subject, Verdict, verify_evidence
+from facechain.consensus.audit.provenance import tell_story
 from facechain.consensus.kinds import Role, RoleAction, StageType
 from facechain.consensus.payloads import Attestation, Retract, RoleProposal
-from facechain.consensus.proofs import LAYERS, Status, Subject, Verdict, verify_evidence
-from facechain.consensus.story import tell_story
+from facechain.media.pixels.image import decode_image, file_hash, pixel_hash
 from facechain.node.blocks.index import RecordPlace
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.proofs.evidence import EvidenceUnavailable, build_evidence

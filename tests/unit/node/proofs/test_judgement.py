@@ -1,7 +1,7 @@
 """What a node says of images on its own chain."""
 
-from facechain.consensus.judgement import Result, Voucher
-from facechain.consensus.proofs import Subject
+from facechain.consensus.audit.judgement import Result, Voucher
+from facechain.consensus.audit.proofs import Subject
 from facechain.node.blocks.index import RecordPlace
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.proofs.judgement import judge_places

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
+from facechain.consensus.audit.light import LightClient, ProvenHeader
+from facechain.consensus.audit.state_proof import RoleProof
+from facechain.consensus.base.kv import Bucket
 from facechain.consensus.kinds import Role
-from facechain.consensus.kv import Bucket
-from facechain.consensus.light import LightClient, ProvenHeader
 from facechain.consensus.state import sub_roots
-from facechain.consensus.state_proof import RoleProof
 from facechain.node.blocks.damage import StoreDamaged
 from facechain.node.chain.state import ChainState
 from facechain.node.proofs.evidence import EvidenceUnavailable

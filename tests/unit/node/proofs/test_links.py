@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.evidence import VERSION_WITHOUT_COUNTS, VERSION_WITHOUT_LINKS, Evidence
-from facechain.consensus.image import decode_image, pixel_hash
+from facechain.consensus.audit.checkpoint_chain import check_links
+from facechain.consensus.audit.evidence import VERSION_WITHOUT_COUNTS, VERSION_WITHOUT_LINKS, Evidence
+from facechain.consensus.audit.proofs import verify_evidence
+from facechain.consensus.audit.provenance import tell_story
 from facechain.consensus.kinds import Role, StageType
-from facechain.consensus.links import check_links
 from facechain.consensus.payloads import Attestation, Checkpoint, Retract
-from facechain.consensus.proofs import verify_evidence
-from facechain.consensus.story import tell_story
+from facechain.media.pixels.image import decode_image, pixel_hash
 from facechain.node.blocks.index import RecordPlace
 from facechain.node.chain.state import ChainState
 from facechain.node.proofs import links as links_module

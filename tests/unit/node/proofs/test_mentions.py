@@ -6,14 +6,14 @@ from functools import cache
 
 import pytest
 
-from facechain.consensus.errors import RuleViolation
-from facechain.consensus.evidence import MAX_STATEMENTS, Evidence
+from facechain.consensus.audit.evidence import MAX_STATEMENTS, Evidence
+from facechain.consensus.audit.proofs import verify_evidence
+from facechain.consensus.audit.provenance import Story, tell_story
+from facechain.consensus.base.errors import RuleViolation
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import StageType
 from facechain.consensus.payloads import Attestation, Retract
-from facechain.consensus.proofs import verify_evidence
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import Statement
-from facechain.consensus.story import Story, tell_story
 from facechain.node.proofs.evidence import build_evidence
 from facechain.node.proofs.mentions import (
     ATTESTATIONS_TOLD,

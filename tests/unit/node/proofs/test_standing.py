@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 import pytest
 
+from facechain.consensus.audit.outcome import Result, result_of
+from facechain.consensus.audit.proofs import Subject
+from facechain.consensus.audit.revocation import Cause
 from facechain.consensus.kinds import Role, RoleAction, StageType
-from facechain.consensus.outcome import Result, result_of
 from facechain.consensus.payloads import AnyPayload, Retract, RoleProposal
-from facechain.consensus.proofs import Subject
-from facechain.consensus.standing import Cause
 from facechain.consensus.state import StateView
 from facechain.node.blocks.index import RecordPlace
 from facechain.node.maintenance.prune import prune_store

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.block import Block
 from facechain.consensus.payloads import Cancel
-from facechain.consensus.signing import LedgerKey
 from facechain.consensus.statement import NEVER_EXPIRES, Statement
 from facechain.node.protocol.equivocation import (
     Equivocation,

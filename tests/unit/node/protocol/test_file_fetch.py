@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.hashing import sha256
-from facechain.consensus.object_frames import join_objects
+from facechain.consensus.base.hashing import sha256
 from facechain.node.protocol.actions import Punish, Send
 from facechain.node.protocol.file_fetch import Delivery, FetchLimits, FileFetch, WantedFiles, set_bits
 from facechain.node.wire.chunks import cut_files
 from facechain.node.wire.limits import MAX_FILE_BYTES, MAX_FILE_CHUNK_BYTES
 from facechain.node.wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
+from facechain.node.wire.object_frames import join_objects
 
 BLOCK = b"\x07" * 32
 FIRST, SECOND, THIRD = 1, 2, 3

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode, context_headers
-from facechain.consensus.errors import RuleViolation, Temporary
 from facechain.consensus.params import Genesis, Retarget
 from facechain.consensus.work import block_work
 from facechain.node.chain.state import ChainState

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
+from facechain.consensus.base.signing import LedgerKey
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis, Grant, Params, Retarget
-from facechain.consensus.signing import LedgerKey
 from facechain.node.settings.genesis_file import (
     GenesisDocument,
     params_from_json,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 from facechain.node.settings.config import ConfigError, load_config
 from facechain.node.settings.genesis_file import GenesisDocument, read_genesis
 from support.chain import make_genesis

@@ -6,7 +6,7 @@ from threading import Event
 
 import pytest
 
-from facechain.consensus.kv import Bucket, Overlay, StateReader
+from facechain.consensus.base.kv import Bucket, Overlay, StateReader
 from facechain.node.store.errors import StoreClosed, StoreMisuse
 from facechain.node.store.port import Reader, Store, Writer
 from facechain.node.store.schema import KEY_BYTES_MAX, Table, height_key, prefix_stop

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from facechain.consensus.kv import MAX_KEY_BYTES, Bucket
+from facechain.consensus.base.kv import MAX_KEY_BYTES, Bucket
 from facechain.node.store.schema import BUCKETS, KEY_BYTES_MAX, SCHEMA_VERSION, Table, height_key, prefix_stop
 
 

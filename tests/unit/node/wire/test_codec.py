@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 from facechain.node.wire.codec import decode, disconnect_frame, encode
 from facechain.node.wire.faults import PeerFault, Reason
 from facechain.node.wire.fields import Blobs, Fixed, Octets, Packed, Rows, Text, Uint, fields_of

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from facechain.consensus.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.faults import (
     BadHandshakeSignature,

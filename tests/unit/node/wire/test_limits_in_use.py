@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from facechain.node.api.limits import OBJECT_BYTES_MAX
+from facechain.node.api.base.limits import OBJECT_BYTES_MAX
 from facechain.node.peers import hub
 from facechain.node.peers.rules.bans import OFFENCES, RULE_BROKEN, BanList
 from facechain.node.peers.rules.book import AddressBook

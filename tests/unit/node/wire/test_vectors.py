@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from facechain.consensus.signing import NodeKey
+from facechain.consensus.base.signing import NodeKey
 from facechain.node.wire.codec import decode, encode
 from facechain.node.wire.fields import fields_of, take_fields
 from facechain.node.wire.handshake import Handshake, HandshakeDone, LocalNode

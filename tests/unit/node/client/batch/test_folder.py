@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.consensus.hashing import sha256
+from facechain.consensus.base.hashing import sha256
 from facechain.consensus.kinds import StageType
 from facechain.consensus.records import NO_CLUSTER
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch

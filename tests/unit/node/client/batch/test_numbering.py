@@ -2,7 +2,7 @@
 
 import pytest
 
-from facechain.consensus.watermark_code import NUMBERING_FILE, Numbering
+from facechain.media.watermark_code import NUMBERING_FILE, Numbering
 from facechain.node.client.batch.folder import read_batch, read_images
 from facechain.node.client.batch.source import BatchRejected
 from support.pictures import make_picture

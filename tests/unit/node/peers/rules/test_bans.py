@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import RULES, DecodeError
+from facechain.consensus.base.errors import RULES, DecodeError
 from facechain.node.peers.rules.bans import OFFENCES, RULE_BROKEN, Ban, BanList
 from facechain.node.settings.kinds import PeerPattern
 from facechain.node.wire.faults import Reason

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from facechain.consensus.errors import DecodeError
+from facechain.consensus.base.errors import DecodeError
 from facechain.node.peers.rules.book import FAILURES_OFFLINE_MAX, AddressBook
 from facechain.node.peers.rules.buckets import PlaceHash, PlaceTable
 from facechain.node.peers.rules.entry import AddressEntry, PeerPolicy

@@ -10,7 +10,7 @@ import lmdb
 import pytest
 
 from facechain.consensus import record_runs as rules
-from facechain.consensus.kv import Bucket
+from facechain.consensus.base.kv import Bucket
 from facechain.node.blocks.index import ChainReader
 from facechain.node.chain.state import ChainState
 from facechain.node.maintenance.damage import MaintenanceRefused

@@ -1,0 +1,72 @@
+"""`facechain certificate`: make a certificate for trials, and check one before it signs marks."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.marking import CHAIN_FILE, KEY_FILE, ROOT_FILE, read_pem
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import emit, facts, say
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+
+@click.group()
+def certificate() -> None:
+    """Make and check certificates that sign marks.
+
+    A mark names whoever the certificate is for. Readers trust it when they know the authority that issued it.
+    """
+
+
+@certificate.command(epilog=examples("facechain certificate new 'Example GmbH'"))
+@click.argument("name")
+@click.option("--days", type=click.IntRange(1, 3_650), default=365, help="How long it is valid.")
+@data_dir_option
+@json_option
+def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
+    """Make a certificate for the organisation NAME, to try marks with.
+
+    Readers elsewhere will find its marks intact, but the signer unknown. For real marks, get a certificate from an
+    authority of the C2PA trust list.
+    """
+    from ...media.marks.trial_chain import make_trial_chain
+    from ...node.keys.private_files import create_private_file, make_private_directory
+
+    folder = data_dir.certificate
+    if (folder / CHAIN_FILE).exists():
+        raise FileExistsError(17, "a certificate is there already", str(folder / CHAIN_FILE))
+    try:
+        made = make_trial_chain(name, days=days)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="NAME") from error
+    make_private_directory(folder)
+    for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):
+        create_private_file(folder / file, content)
+    told = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
+    emit(told, as_json=as_json, lines=facts(told.items()))
+    say(
+        f"readers that do not know this root call the signer unknown: facechain read --trust {folder / ROOT_FILE}"
+    )
+
+
+@certificate.command(epilog=examples("facechain certificate check chain.pem"))
+@click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@json_option
+def check(*, file: Path, as_json: bool) -> None:
+    """Tell whether the certificates in FILE can sign marks, and name what is missing."""
+    from ...media.marks.certificates import name_of, read_certificates
+
+    found = read_certificates(read_pem(file), str(file))
+    told = {
+        "signer": found.name,
+        "issuers": [name_of(item) for item in found.chain[1:]],
+        "algorithm": found.algorithm,
+        "valid_until": found.own.not_valid_after_utc.isoformat(),
+    }
+    shown = {**told, "issuers": ", ".join(told["issuers"]) or "not in the file"}
+    emit(told, as_json=as_json, lines=facts((name.replace("_", " "), text) for name, text in shown.items()))

@@ -1,0 +1,1 @@
+"""Commands that create a network and run a node."""

@@ -1,0 +1,93 @@
+"""`facechain doctor`: what is wrong with a node or around it, and the command that mends it."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from ..common.options import examples, json_option
+from ..common.output import columns, emit
+from ..errors import CommandError, ExitCode
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ...node.client.base.api import NodeApi
+    from ...node.maintenance.examination import Finding
+    from ...node.settings.config import NodeConfig
+
+_HERE: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
+"""Where to ask a node that listens everywhere."""
+
+
+@click.command(epilog=examples("facechain doctor", "facechain doctor --data-dir /srv/facechain --json"))
+@click.option(
+    "--data-dir",
+    type=click.Path(path_type=Path, file_okay=False),
+    envvar="FACECHAIN_DATA_DIR",
+    show_envvar=True,
+    help="Folder of store, keys and settings.  [default: the platform's folder for user data]",
+)
+@click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="Settings file (TOML).")
+@json_option
+def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
+    """Look for what is wrong with a node, and say what to do.
+
+    It reads the settings as `node start` does. If the node runs, it is asked how it is. Nothing is changed. Exit code 2
+    when there is a problem.
+    """
+    from ...node.maintenance.examination import State
+    from ...node.settings.config import load_config
+
+    settings = load_config(overrides={"data_dir": data_dir}, environment=os.environ, config_file=config)
+    findings = _examine(settings)
+    rows = [(item.name, item.state, item.found) for item in findings]
+    lines = columns(("CHECK", "RESULT", "FOUND"), rows)
+    lines += [f"{item.name}: {item.cure}" for item in findings if item.cure]
+    emit([asdict(item) for item in findings], as_json=as_json, lines=lines)
+    return ExitCode.FAILED if any(item.state is State.PROBLEM for item in findings) else ExitCode.OK
+
+
+def _examine(settings: NodeConfig) -> list[Finding]:
+    import time
+
+    from ...node.maintenance.examination import examine_files, examine_start
+    from ...node.maintenance.running import user_of
+
+    findings = list(examine_files(settings))
+    user = user_of(settings.layout.store)
+    if user is None:
+        return [*findings, *examine_start(settings, now_ms=time.time_ns() // 1_000_000)]
+    return [*findings, *_ask(settings, user)]
+
+
+def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
+    """Yield what the node says that uses the store."""
+    from ...node.client.base.access import ask_node
+    from ...node.maintenance.examination import good, problem, warning
+    from ...node.maintenance.running import api_address
+    from .node_control import troubles
+
+    async def both(client: NodeApi) -> tuple[dict[str, Any], dict[str, Any]]:
+        return dict((await client.status()).content), await client.get("/v1/peers")
+
+    host, _, port = (api_address(settings.layout) or str(settings.api)).rpartition(":")
+    api = f"http://{_HERE.get(host, host)}:{port}"
+    try:
+        status, peers = ask_node(api, settings.layout, both)
+    except CommandError as error:
+        yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
+        return
+    yield good("node", f"{user} runs, at height {status['height']}")
+    for found, cure in troubles(status):
+        yield problem("node", found, cure)
+    for peer in peers["named"]:
+        if not peer["connected"]:
+            found = f"{peer['peer']}: {peer['failures']} tries failed"
+            yield warning("peer", found, "ask its operator, or name another peer")
+    if not status["peers"]:
+        yield warning("peers", "none: the node hears nothing of the network", "facechain peers add HOST:PORT")

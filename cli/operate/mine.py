@@ -1,0 +1,71 @@
+"""`facechain mine`: what mining can do on this machine."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.options import examples, json_option
+from ..common.output import columns, emit
+
+if TYPE_CHECKING:
+    from ...node.mining.backends import Backend
+
+CHUNK_SECONDS = 0.05
+"""Length of one call, so that a fast search is not measured by its calls."""
+
+
+@click.group()
+def mine() -> None:
+    """Measure how fast this machine mines."""
+
+
+@mine.command(epilog=examples("facechain mine bench", "facechain mine bench --seconds 5 --json"))
+@click.option(
+    "--seconds",
+    type=click.FloatRange(0.1, 600),
+    default=1.0,
+    show_default=True,
+    help="How long each backend is measured.",
+)
+@json_option
+def bench(*, seconds: float, as_json: bool) -> None:
+    """Print the nonces that one core tries per second, for each backend, and those of a graphics card if there is one.
+
+    The setting `mining_backend` names the backend that a node uses; `auto` takes the fastest but the graphics card.
+    """
+    from ...node.mining.backends import Backend, chosen, has_graphics_card
+
+    backends = [Backend.HASHLIB, Backend.COMPILED, *([Backend.CUDA] if has_graphics_card() else [])]
+    rows = [_measured(backend, seconds) for backend in backends]
+    content = {"backends": rows, "auto": chosen(Backend.AUTO).value, "cores": os.cpu_count()}
+    table = [
+        (row["backend"], f"{row['hashes_per_second']:,}" if "missing" not in row else row["missing"])
+        for row in rows
+    ]
+    emit(content, as_json=as_json, lines=columns(("BACKEND", "NONCES PER SECOND AND CORE"), table))
+
+
+def _measured(backend: Backend, seconds: float) -> dict[str, Any]:
+    """Return the speed of a backend, or what is missing for it."""
+    from ...node.mining.backends import Backend, open_search
+    from ...node.mining.search import PREFIX_BYTES
+
+    try:
+        search = open_search(backend)
+    except ModuleNotFoundError:
+        extra = "producer" if backend is Backend.CUDA else "mining"
+        return {
+            "backend": backend.value,
+            "missing": f"install it with: pip install 'facechain-node[{extra}]'",
+        }
+    prefix, tried, chunk = bytes(PREFIX_BYTES), 0, 1_000
+    begun = now = time.perf_counter()
+    while now - begun < seconds:
+        search(prefix, 1, tried, chunk)  # no hash is below 1
+        tried, before, now = tried + chunk, now, time.perf_counter()
+        chunk = max(1_000, int(chunk * min(10.0, CHUNK_SECONDS / max(now - before, 1e-6))))
+    return {"backend": backend.value, "hashes_per_second": round(tried / (now - begun))}

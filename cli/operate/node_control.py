@@ -1,0 +1,99 @@
+"""`facechain node status` and `node stop`: ask a running node how it is, and end it."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.options import api_option, data_dir_option, examples, json_option
+from ..common.output import emit, facts, say
+from ..errors import CheckFailedError, ExitCode, NotFoundError
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+STOP_SECONDS = 60.0
+
+
+@click.command(
+    epilog=examples("facechain node status", "facechain node status --api http://192.0.2.1:7441 --json")
+)
+@api_option
+@data_dir_option
+@json_option
+def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
+    """Show how a running node is. Exit code 2 when something is wrong, with what to do about it."""
+    from ...node.client.base.access import ask_node
+
+    content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
+    problems = troubles(content)
+    told = [{"found": found, "cure": cure} for found, cure in problems]
+    lines = [*facts(_told(content)), *(f"problem: {found}; {cure}" for found, cure in problems)]
+    emit({**content, "problems": told}, as_json=as_json, lines=lines)
+    return ExitCode.FAILED if problems else ExitCode.OK
+
+
+def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
+    """Return what a node's status says to be wrong, each with its cure."""
+    found = []
+    store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
+    if store["state"] != "ok":
+        cure = "free some disk; the node tries again by itself"
+        found.append((f"the store takes no changes: {store['reason']}", cure))
+    if clock is not None and clock["state"] != "ok":
+        found.append((clock["reason"], clock["cure"]))
+    if upgrade is not None and not upgrade["known"]:
+        version, height = upgrade["version"], upgrade["activation_height"]
+        found.append(
+            (
+                f"this release does not know protocol version {version}, which the network takes at height {height}",
+                "install a newer release before",
+            )
+        )
+    return found
+
+
+def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
+    sync, pool = content["sync"], content["mempool"]
+    behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "as far as the network"
+    age = max(content["now_ms"] - content["tip_time_ms"], 0) // 1_000
+    checkpoint = content.get("checkpoint")
+    return [
+        ("network", f"{content['name']} {content['network_id']}"),
+        ("height", f"{content['height']}, {behind}"),
+        ("newest block", f"{content['tip']}, {timedelta(seconds=age)} old"),
+        ("checkpoint", "none" if checkpoint is None else f"block {checkpoint['height']}"),
+        ("peers", content["peers"]),
+        ("waiting", f"{pool['statements']} statements, {pool['bytes']} bytes"),
+        ("mining", f"{content['hash_rate']:,.0f} hashes a second" if content["mining"] else "no"),
+        ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
+        ("version", content["version"]),
+    ]
+
+
+@click.command(epilog=examples("facechain node stop", "facechain node stop --data-dir /srv/facechain"))
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=0, min_open=True),
+    default=STOP_SECONDS,
+    metavar="SECONDS",
+    help="How long to wait for its end.",
+)
+@data_dir_option
+def stop(*, timeout: float, data_dir: DataDir) -> None:
+    """Stop the node that runs on this system with the data directory, and wait for its end."""
+    from ...node.maintenance.running import stop_node
+
+    ended = stop_node(data_dir.store, seconds=timeout)
+    if ended is None:
+        raise NotFoundError(str(data_dir.root), expected="a running node", got="none")
+    if not ended:
+        raise CheckFailedError(
+            str(data_dir.root),
+            expected=f"the node's end within {timeout:g} s",
+            got="a node that still runs",
+            advice="wait for it, or see its log",
+        )
+    say("stopped")

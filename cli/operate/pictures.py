@@ -1,0 +1,81 @@
+"""`facechain node picture`: pictures that the operator does not want their own node to show."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.options import api_option, data_dir_option, examples, json_option
+from ..common.output import emit, say
+from ..errors import NotFoundError
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+
+@click.group()
+def picture() -> None:
+    """Hide registered pictures on the node of this data directory, and show them again."""
+
+
+@picture.command(
+    name="hide",
+    epilog=examples("facechain node picture hide 9d3e…01", "facechain node picture hide face.png"),
+)
+@click.argument("image", metavar="IMAGE|HASH")
+@api_option
+@data_dir_option
+def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
+    """Show a registered picture on no page of this node, and hand its file to nobody.
+
+    A running node follows at once. The registration stays on the chain, and other nodes show what they want.
+    """
+    from ...node.pictures.hidden import hide
+
+    for digest in _files(image, api, data_dir):
+        hide(data_dir.hidden_pictures, digest)
+        say(f"hidden: {digest.hex()}")
+
+
+@picture.command(name="show", epilog=examples("facechain node picture show 9d3e…01"))
+@click.argument("image", metavar="IMAGE|HASH")
+@api_option
+@data_dir_option
+def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
+    """Show a hidden picture again."""
+    from ...node.pictures.hidden import show_again
+
+    for digest in _files(image, api, data_dir):
+        show_again(data_dir.hidden_pictures, digest)
+        say(f"shown: {digest.hex()}")
+
+
+@picture.command(name="list", epilog=examples("facechain node picture list"))
+@data_dir_option
+@json_option
+def list_command(*, data_dir: DataDir, as_json: bool) -> None:
+    """List the hidden pictures by the hashes of their files."""
+    from ...node.pictures.hidden import HiddenPictures
+
+    found = [digest.hex() for digest in HiddenPictures(data_dir.hidden_pictures).all()]
+    emit(found, as_json=as_json, lines=found or ["no hidden pictures"])
+
+
+def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
+    """Return the hashes of the registered files with these pixels, as a node has them."""
+    from ...node.client.auditing.audited_image import open_image
+    from ...node.client.base.access import ask_node
+    from ..common.hexadecimal import hash_unless_file, read_hash
+
+    digest = hash_unless_file(image)
+    if digest is None and Path(image).exists():
+        opened = open_image(Path(image))
+        digest = opened.pixel_hash or opened.file_hash
+    digest = digest or read_hash("image", image)
+    found = ask_node(api, data_dir, lambda client: client.registrations(digest))
+    files = {item.file_hash for item in found if item.file_hash is not None}
+    if not files:
+        raise NotFoundError("image", expected="a registered picture", got=digest.hex())
+    return files

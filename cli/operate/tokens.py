@@ -1,0 +1,92 @@
+"""`facechain node token`: named tokens for the programs that use a node's API."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.keyring import Passphrases, open_key
+from ..common.options import data_dir_option, examples, json_option, passphrase_file_option
+from ..common.output import columns, emit, say
+from ..errors import NotFoundError, RefusedError, UsageError
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from ...node.api.auth.tokens import Tokens
+    from ...node.settings.data_dir import DataDir
+
+
+@click.group()
+def token() -> None:
+    """Give programs tokens of their own for the API, and take them back."""
+
+
+@token.command(
+    epilog=examples(
+        "facechain node token new museum --key alice",
+        "facechain node token new monitor --scope read",
+    )
+)
+@click.argument("name")
+@click.option(
+    "--scope",
+    type=click.Choice(("read", "submit", "admin")),
+    default="submit",
+    help="read: reads where they need a token; submit: reads and writes; admin: peers and bans only.",
+)
+@click.option(
+    "--key",
+    metavar="NAME",
+    help="Ledger key under which pictures sent with this token are registered. Only the token opens its copy.",
+)
+@passphrase_file_option
+@data_dir_option
+def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None, data_dir: DataDir) -> None:
+    """Make a token and print it. Only its hash is kept, so it cannot be shown again. A running node takes it at once."""
+    from ...node.api.auth.tokens import Scope
+
+    if key is not None and scope != Scope.SUBMIT:
+        raise UsageError("--key", expected="--scope submit", got=f"--scope {scope}")
+    signer = None if key is None else open_key(data_dir, key, Passphrases(file=passphrase_file))
+    try:
+        click.echo(_tokens(data_dir).add(name, Scope(scope), signer))
+    except FileExistsError:
+        raise RefusedError(
+            f"token {name}", expected="a new name", got="one that is taken", advice="drop the old one first"
+        ) from None
+
+
+@token.command(name="list", epilog=examples("facechain node token list"))
+@data_dir_option
+@json_option
+def list_command(*, data_dir: DataDir, as_json: bool) -> None:
+    """List the tokens by name, with their scopes and the keys that they sign with."""
+    rows = [
+        (item.name, item.scope.value, None if item.signer is None else item.signer.public.hex())
+        for item in _tokens(data_dir).all()
+    ]
+    lines = columns(("NAME", "SCOPE", "KEY"), [(name, scope, key or "-") for name, scope, key in rows])
+    content = [{"name": name, "scope": scope, "key": key} for name, scope, key in rows]
+    emit(content, as_json=as_json, lines=lines if rows else ["no named tokens"])
+
+
+@token.command(epilog=examples("facechain node token drop museum"))
+@click.argument("name")
+@data_dir_option
+def drop(*, name: str, data_dir: DataDir) -> None:
+    """Take a token back. A running node refuses it from the next request on."""
+    try:
+        _tokens(data_dir).drop(name)
+    except FileNotFoundError:
+        raise NotFoundError(
+            f"token {name}", expected="the name of a token", got="none of that name"
+        ) from None
+    say(f"dropped {name}")
+
+
+def _tokens(data_dir: DataDir) -> Tokens:
+    from ...node.api.auth.tokens import Tokens
+
+    return Tokens(data_dir.tokens)

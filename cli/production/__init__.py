@@ -1,0 +1,1 @@
+"""The producer's commands: training, generating, clustering and their reports."""

@@ -1,0 +1,362 @@
+"""`facechain produce`: generate, filter, cluster, store and submit in one go."""
+
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.keyring import ledger_key_info
+from ..common.marking import mark_signer_options, open_marker
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    gathered,
+    json_option,
+    passphrase_file_option,
+    wait_options,
+)
+from ..common.output import emit, facts, say
+from ..common.producer_options import (
+    batch_seed,
+    checkpoint_option,
+    clustering_options,
+    device_option,
+    load_faces,
+    micro_batch_option,
+    seed_option,
+    step_bars,
+    tell_unfinished,
+)
+from ..common.submitting import Target, submit_batch_folder, target_options
+from ..common.watermarking import WatermarkCommand, watermark_options
+from ..errors import UsageError
+from ..printed.submission import receipt_lines
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from contextlib import AbstractContextManager
+
+    from ...gan.batch.engine import Engine
+    from ...gan.batch.filter import ReleaseFilter
+    from ...gan.batch.imagestore import ImageStore
+    from ...gan.batch.produce import ProducedBatch
+    from ...gan.batch.provenance import ProduceOptions
+    from ...gan.batch.ray_engine import RayWork
+    from ...gan.clusters.clustering import ClusteringOptions
+    from ...gan.device import Device
+    from ...gan.model.checkpoints import LoadedGenerator
+    from ...media.marks.marker import Marker
+    from ...media.marks.watermarking import Watermarks
+    from ...node.client.submitting.submission import SubmissionReceipt
+    from ...node.settings.data_dir import DataDir
+    from ..common.marking import MarkSigner
+    from ..common.watermarking import WatermarkChoice
+
+STORE_FOLDER = "images"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Reference:
+    """Real faces that nothing released may resemble; none when there are no faces."""
+
+    faces: Path | None
+    false_match_rate: float
+    holdout_share: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Batch:
+    """What the batch is to be."""
+
+    count: int
+    seed: str | None
+    micro_batch: int
+    clustering: "ClusteringOptions"
+    private: bool
+    encrypt: bool
+    model_statement: str | None
+
+    def options(self) -> "ProduceOptions":
+        """Return the same as the producer takes it, with a seed if none was given."""
+        from ...gan.batch.provenance import ProduceOptions
+
+        return ProduceOptions(
+            count=self.count,
+            seed=batch_seed(self.seed),
+            micro_batch=self.micro_batch,
+            clustering=self.clustering,
+            public=not (self.private or self.encrypt),
+            model_statement=self.model_statement,
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Cluster:
+    """Where images are computed: here (`local`), or on the workers of a Ray cluster."""
+
+    engine: str
+    workers: int | None
+    ray_address: str | None
+
+
+@click.command(
+    cls=WatermarkCommand,
+    epilog=examples(
+        "facechain produce --count 1000 --out batch/ --key alice --wait 1",
+        "facechain produce --checkpoint run/ --reference faces.zip --out batch/ --key alice",
+        "facechain produce --count 100 --out batch/ --no-submit",
+        "facechain produce --count 100 --out batch/ --mark --key alice",
+    ),
+)
+@click.option("--count", type=click.IntRange(1), default=1_000, help="Images of the batch.")
+@click.option("--out", type=click.Path(path_type=Path), required=True, help="Batch folder to write.")
+@clustering_options
+@click.option(
+    "--reference",
+    "faces",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, exists=True),
+    default=None,
+    help="Data set the generator was trained on; switches the release filter on. Without it the batch says "
+    "'filter: none'. No embedding of it is written anywhere.",
+)
+@click.option("--false-match-rate", type=float, default=1e-5, help="Target of the release filter.")
+@click.option("--holdout-share", type=click.FloatRange(0, 0.9), default=0.125, help="As in the training run.")
+@click.option(
+    "--store",
+    "store_url",
+    cls=LongNameOption,
+    default=None,
+    help="Folder or URL. [default: images in the data directory]",
+)
+@click.option(
+    "--expression",
+    is_flag=True,
+    help="Write each face's predicted expression into the batch folder (expressions.jsonl); stays off the chain.",
+)
+@click.option(
+    "--mark",
+    "is_marked",
+    cls=LongNameOption,
+    is_flag=True,
+    help="Sign into each image that it is synthetic (extra 'c2pa'); the marked file is what is registered.",
+)
+@watermark_options(
+    "Hide a number in the pixels that leads to the registration, in facechain's own way or as a TrustMark by Adobe. Needs a "
+    "generator of 256 pixels."
+)
+@mark_signer_options
+@click.option(
+    "--engine",
+    type=click.Choice(("local", "ray")),
+    default="local",
+    help="Compute here, or on the workers of a Ray cluster (extra 'ray'); the bytes are the same.",
+)
+@click.option(
+    "--workers", type=click.IntRange(1), default=None, help="Ray workers. [default: one per processor]"
+)
+@click.option("--ray-address", default=None, help="Ray cluster to join. [default: one on this machine]")
+@click.option("--private", is_flag=True, help="Keep seed and look of the images off the chain.")
+@click.option(
+    "--encrypt",
+    is_flag=True,
+    help="As --private, and upload the images encrypted, for viewers that you choose.",
+)
+@click.option("--model-statement", metavar="HEX", default=None, help="Training stage already on chain.")
+@click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
+@click.option("--key", default=None, metavar="NAME", envvar="FACECHAIN_KEY", help="Ledger key that signs.")
+@passphrase_file_option
+@api_option
+@wait_options
+@data_dir_option
+@seed_option
+@checkpoint_option
+@micro_batch_option
+@device_option
+@json_option
+@gathered(
+    "asked", _Batch, "count", "seed", "micro_batch", "clustering", "private", "encrypt", "model_statement"
+)
+@gathered("cluster", _Cluster, "engine", "workers", "ray_address")
+@gathered("reference", _Reference, "faces", "false_match_rate", "holdout_share")
+@target_options
+def produce(
+    *,
+    asked: _Batch,
+    out: Path,
+    reference: _Reference,
+    store_url: str | None,
+    cluster: _Cluster,
+    expression: bool,
+    is_marked: bool,
+    watermark: "WatermarkChoice",
+    mark_signer: "MarkSigner",
+    submit: bool,
+    key: str | None,
+    target: Target,
+    wait: int,
+    checkpoint: Path | None,
+    device: str,
+    as_json: bool,
+) -> None:
+    """Generate, filter, cluster, store and submit in one go.
+
+    Writes a batch folder that `facechain submit --batch` also takes, so a node that is down loses nothing.
+    """
+    from ...gan.batch.imagestore import ImageStore
+    from ...gan.batch.produce import produce as make_batch
+    from ...gan.device import open_device
+    from ...gan.faces.embedded import open_generator
+
+    _check_options(model_statement=asked.model_statement, submit=submit, key=key, data_dir=target.data_dir)
+    options = asked.options()
+    watermarks = watermark.open()
+    loaded, stages = open_generator(checkpoint)
+    tell_unfinished(loaded, checkpoint)
+    where = open_device(device, bf16=False)
+    store = ImageStore(store_url or str(target.data_dir.root / STORE_FOLDER))
+    work = _ray_work(loaded, options, store, reference) if cluster.engine == "ray" else None
+    marking = _marker(mark_signer, loaded, target.data_dir, key, watermarks) if is_marked else nullcontext()
+    with marking as mark:
+        release_filter = _release_filter(reference, loaded)
+        with step_bars() as report, _engine(work, cluster) as engine:
+            batch = make_batch(
+                out,
+                loaded=loaded,
+                model_stages=stages,
+                options=options,
+                device=where,
+                release_filter=release_filter,
+                store=store,
+                engine=engine,
+                on_progress=report,
+                annotate=_annotator(where) if expression else lambda _: None,
+                mark=mark,
+                watermarks=watermarks,
+            )
+    receipt = None
+    if submit and key:
+        receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
+    if watermarks and batch.without_watermark:
+        say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
+    _report(batch, options.seed, receipt, as_json=as_json)
+
+
+def _marker(
+    signer: "MarkSigner",
+    loaded: "LoadedGenerator",
+    data_dir: "DataDir",
+    key: str | None,
+    watermarks: "Watermarks | None",
+) -> "AbstractContextManager[Marker]":
+    """Return what signs marks that lead to the registration."""
+    from ...media.marks.manifest import Origin
+    from ...node.client.submitting.authoring import known_network
+
+    author = None if key is None else ledger_key_info(data_dir, key).public
+    origin = Origin(network=known_network(data_dir), author=author, generator=loaded.digest)
+    return open_marker(signer, origin, data_dir, watermarks)
+
+
+def _annotator(device: "Device") -> "Callable[[Path], object]":
+    """Load the classifier before anything is rendered; return what annotates the finished folder."""
+    from ...gan.expression.annotation import annotate_batch
+    from ...gan.expression.checkpoints import load_classifier
+
+    classifier = load_classifier(None)
+    return lambda folder: annotate_batch(folder, classifier, device)
+
+
+def _report(
+    batch: "ProducedBatch", seed: bytes, receipt: "SubmissionReceipt | None", *, as_json: bool
+) -> None:
+    result: dict[str, object] = {
+        "batch": str(batch.path),
+        "images": batch.count,
+        "clusters": batch.clusters,
+        "filter": batch.filter,
+        "rejected": batch.rejected,
+        "duplicates_removed": batch.duplicates,
+        "withheld": batch.withheld,
+        "without_watermark": batch.without_watermark,
+        "seed": seed.hex(),
+    }
+    lines = facts((name.replace("_", " "), text) for name, text in result.items())
+    if receipt is not None:
+        result["receipt"] = receipt.to_json()
+        lines += ["", *receipt_lines(receipt)]
+    emit(result, as_json=as_json, lines=lines)
+
+
+def _check_options(
+    *, model_statement: str | None, submit: bool, key: str | None, data_dir: "DataDir"
+) -> None:
+    """Refuse before anything is rendered what would fail after it."""
+    from ...gan.stages import is_statement_id
+
+    if submit and key is None:
+        raise UsageError("no key to sign with", expected="--key NAME or --no-submit", got="neither")
+    if submit and key is not None:
+        ledger_key_info(data_dir, key)
+    if model_statement is not None and not is_statement_id(model_statement):
+        raise UsageError("--model-statement", expected="64 lower-case hex digits", got=model_statement)
+
+
+def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
+    if reference.faces is None:
+        say(
+            "no reference faces named, so none is compared with real people: the batch will say 'filter: none'"
+        )
+        return None
+    from ...gan.batch.references import calibrate_filter
+
+    faces = load_faces(reference.faces, loaded.config.generator.resolution)
+    return calibrate_filter(
+        faces, holdout_share=reference.holdout_share, false_match_rate=reference.false_match_rate
+    )
+
+
+def _ray_work(
+    loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _Reference
+) -> "RayWork":
+    """Tell workers what to do; each of them builds the filter itself."""
+    from ...gan.batch.ray_engine import RayWork
+    from ...gan.batch.references import open_reference_filter
+
+    make_filter = None
+    if reference.faces is not None:
+        make_filter = partial(
+            open_reference_filter,
+            reference.faces.resolve(),
+            resolution=loaded.config.generator.resolution,
+            holdout_share=reference.holdout_share,
+            false_match_rate=reference.false_match_rate,
+        )
+    return RayWork(
+        generator=loaded.path.resolve(),
+        digest=loaded.digest,
+        seed=options.seed,
+        micro_batch=options.micro_batch,
+        make_filter=make_filter,
+        store_url=store.url if "://" in store.url else str(Path(store.url).resolve()),
+    )
+
+
+@contextmanager
+def _engine(work: "RayWork | None", cluster: _Cluster) -> "Iterator[Engine | None]":
+    """Join or start a cluster when there is work for one; without, the batch is computed in this process."""
+    if work is None:
+        yield None
+        return
+    import os
+
+    from ...gan.batch.ray_engine import RayEngine, connected
+
+    count = cluster.workers or len(os.sched_getaffinity(0))
+    with connected(workers=count, address=cluster.ray_address):
+        yield RayEngine(work, workers=count)

@@ -1,0 +1,167 @@
+"""`facechain report`: one page about a run."""
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.options import examples, json_option
+from ..common.producer_options import load_faces, show
+
+if TYPE_CHECKING:
+    from ...gan.data.datasets import Pixels
+    from ...gan.report.mining import MinedBlocks
+
+DEFAULT_WATTS = 100.0
+MINING_BLOCKS_MAX = 10_000
+"""Some five minutes on one core."""
+CHUNK = 2**20
+"""Nonces of one call; the search stops at the first hit."""
+SEARCHER = "facechain.node.mining.search on one core"
+
+
+@click.command(
+    epilog=examples(
+        "facechain report run/ --out report.html",
+        "facechain report run/ --evaluation measured/ --batch batch/ --receipt receipt.json --out report.html",
+        "facechain report run/ --faces faces.zip --ablation ablation/ --mining-blocks 256 --out report.html",
+    )
+)
+@click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
+@click.option(
+    "--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="HTML file to write."
+)
+@click.option(
+    "--evaluation",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="What 'evaluate --out' wrote. [default: the run folder]",
+)
+@click.option(
+    "--batch",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="A batch folder of this generator.",
+)
+@click.option(
+    "--receipt",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="What 'submit --json' or 'produce --json' printed: says where the stages stand on the chain.",
+)
+@click.option(
+    "--ablation",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="What 'ablation --out' wrote.",
+)
+@click.option(
+    "--faces",
+    type=click.Path(path_type=Path, exists=True),
+    help="Real faces with identities, as in the training run. Puts 64 photographs of held-out people beside the generated "
+    "faces: the page is then under the data set's terms.",
+)
+@click.option(
+    "--mining-blocks",
+    type=click.IntRange(0, MINING_BLOCKS_MAX),
+    default=64,
+    help="Headers to mine at the paper's four zeros for the page; 0 mines none.",
+)
+@click.option(
+    "--watts",
+    type=click.FloatRange(0, min_open=True),
+    default=DEFAULT_WATTS,
+    help="Power that the energy estimate assumes for the whole machine.",
+)
+@json_option
+def report(
+    *,
+    run: Path,
+    out: Path,
+    evaluation: Path | None,
+    batch: Path | None,
+    receipt: Path | None,
+    ablation: Path | None,
+    faces: Path | None,
+    mining_blocks: int,
+    watts: float,
+    as_json: bool,
+) -> None:
+    """Write a page with the paper's tables and figures as this run has them.
+
+    One HTML file with everything inside: it opens without a network and prints. What was not measured is named with the
+    command that measures it.
+    """
+    from ...gan.documents import write_atomically
+    from ...gan.report.collect import Sources, gather
+    from ...gan.report.page import render
+
+    sources = Sources(
+        run=run,
+        evaluation=evaluation,
+        batch=batch,
+        receipt=receipt,
+        ablation=ablation,
+        real=None if faces is None else _unseen(run, faces),
+        mined=mine_blocks(mining_blocks) if mining_blocks else None,
+        watts=watts,
+    )
+    gathered = gather(sources)
+    page = render(gathered).encode()
+    write_atomically(out, lambda path: path.write_bytes(page))
+    show(
+        {"report": str(out), "bytes": len(page), "missing": list(gathered.missing)},
+        as_json=as_json,
+    )
+
+
+def _unseen(run: Path, faces: Path) -> "Pixels":
+    """Photographs of people that the run held out, one of each as far as they go."""
+    from ...gan.report.unseen import unseen_faces
+
+    return unseen_faces(run, lambda side: load_faces(faces, side))
+
+
+def mine_blocks(count: int) -> "MinedBlocks":
+    """Mine `count` headers, each on the one before, at the paper's four zeros. Bodies are empty and nothing is sealed."""
+    from ...consensus.block import HEADER_VERSION, Header
+    from ...consensus.params import Params
+    from ...consensus.work import target_to_bits
+    from ...gan.report.mining import HEX, PAPER_ZERO_DIGITS, MinedBlocks
+    from ...node.client.submitting.submission import records_per_part
+
+    target = HEX ** (64 - PAPER_ZERO_DIGITS)
+    previous, hashes, seconds, processor = bytes(32), 0, [], time.process_time()
+    for height in range(count):
+        header = Header(
+            version=HEADER_VERSION,
+            height=height,
+            previous=previous,
+            body_root=bytes(32),
+            state_root=bytes(32),
+            time_ms=height,
+            bits=target_to_bits(target),
+            producer=bytes(32),
+            nonce=0,
+        )
+        started = time.perf_counter()
+        nonce = _find(header.midstate_prefix(), target)
+        seconds.append(time.perf_counter() - started)
+        hashes += nonce + 1
+        previous = header.with_nonce(nonce).hash
+    return MinedBlocks(
+        zero_digits=PAPER_ZERO_DIGITS,
+        hashes=hashes,
+        block_seconds=tuple(seconds),
+        processor_seconds=time.process_time() - processor,
+        images_per_statement=records_per_part(Params(), public=True),
+        searcher=SEARCHER,
+    )
+
+
+def _find(prefix: bytes, target: int) -> int:
+    from ...node.mining.search import search
+
+    start = 0
+    while True:
+        nonce = search(prefix, target, start, CHUNK)
+        if nonce is not None:
+            return nonce
+        start += CHUNK

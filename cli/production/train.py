@@ -1,0 +1,302 @@
+"""`facechain train`: a generator from a data set of real faces."""
+
+import dataclasses
+import os
+from contextlib import contextmanager, nullcontext
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+from click.core import ParameterSource
+
+from ..common.options import LongNameOption, examples, json_option
+from ..common.output import say
+from ..common.producer_options import device_option, load_faces, progress_bar, show
+from ..common.stopping import exit_code_of, stop_on_signals
+from ..errors import ExitCode
+from .privacy_report import dp_options, made_private, with_privacy
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from ...gan.model.config import TrainingConfig
+    from ...gan.training.distributed import Group
+    from ...gan.training.loop import Tick
+    from ...gan.training.own_settings import OwnSettings
+    from ...gan.training.runs import RunResult, TrainingRun
+    from ...gan.training.start import Start
+
+SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
+"""Options that decide the weights."""
+
+PRESETS = ("ppsa-plus", "ppsa-perceptual", "ppsa-matching", "ppsa-paper", "r3-attn-32", "r3-attn-64", "tiny")
+IMPROVES = ("ppsa-perceptual", "ppsa-matching")
+"""The presets whose rate of learning is too low for random weights."""
+
+
+@click.command(
+    epilog=examples(
+        "facechain train --data faces.zip --out run",
+        "facechain train --data celeba/ --out run --preset ppsa-paper --device cuda",
+        "facechain train --data faces.zip --out run --resume",
+        "facechain train --data faces.zip --out longer --from run --images 400000",
+        "facechain train --data faces.zip --out run --dp-epsilon 10 --dp-unit identity",
+        "facechain train --preset ppsa-plus --set optimizer.learning_rate=1e-4 --set batch=128 --dry-run",
+        "torchrun --nproc-per-node 4 -m facechain.cli train --data faces.zip --out run --preset r3-attn-64",
+    )
+)
+@click.option("--data", type=click.Path(path_type=Path), help="Folder, zip or CelebA root.")
+@click.option("--out", type=click.Path(path_type=Path), help="Run folder.")
+@click.option(
+    "--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Networks and training recipe."
+)
+@click.option(
+    "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
+)
+@click.option("--seed", type=click.IntRange(0), default=0, help="Decides initial weights, order and noise.")
+@click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of the people that training never sees.",
+)
+@click.option(
+    "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
+)
+@click.option(
+    "--resume",
+    is_flag=True,
+    help="Go on from the newest checkpoint in --out, with the settings that the run was started with.",
+)
+@click.option(
+    "--from",
+    "start",
+    cls=LongNameOption,
+    metavar="GENERATOR",
+    multiple=True,
+    help="Begin with trained weights: a generator file, a run folder, or 'embedded'; given several times, with the mean. "
+    "[default: random weights]",
+)
+@click.option(
+    "--evaluate",
+    type=click.IntRange(0),
+    default=0,
+    help="At the end, measure the distance of so many images to held-out faces; 0: do not.",
+)
+@click.option(
+    "--set",
+    "assignments",
+    cls=LongNameOption,
+    multiple=True,
+    metavar="FIELD=VALUE",
+    help="Replace a field of the preset, as in loss.penalty_start=0.5; may be repeated.",
+)
+@click.option(
+    "--compile",
+    "compiled",
+    cls=LongNameOption,
+    is_flag=True,
+    help="Let torch.compile make the kernels (losses without penalties).",
+)
+@click.option(
+    "--dry-run", is_flag=True, help="Print the resolved configuration and its cost as JSON, and stop."
+)
+@dp_options
+@device_option
+@json_option
+def train(
+    *,
+    data: Path | None,
+    out: Path | None,
+    preset: str,
+    images: int | None,
+    seed: int,
+    holdout_share: float,
+    checkpoint_images: int,
+    resume: bool,
+    start: tuple[str, ...],
+    evaluate: int,
+    assignments: tuple[str, ...],
+    compiled: bool,
+    dry_run: bool,
+    dp_epsilon: float | None,
+    dp_delta: float | None,
+    dp_unit: str | None,
+    device: str,
+    as_json: bool,
+) -> int:
+    """Train a generator on real faces.
+
+    A run that was interrupted continues with --resume exactly as if it had not been. Ctrl-C and SIGTERM end the
+    step at hand, write a checkpoint and stop with exit code 130. Under torchrun the processes share each batch.
+    """
+    weights = _open_start(start)
+    own = _own_settings(out) if resume and out is not None else None
+    if own is None:
+        chosen = with_privacy(_preset(preset, images, seed), epsilon=dp_epsilon, delta=dp_delta, unit=dp_unit)
+        config = made_private(_override(chosen if weights is None else weights.of(chosen), assignments))
+    else:
+        config, holdout_share = own.config, own.holdout_share
+        _tell_overruled(own, weights, assignments)
+    if dry_run:
+        _print_plan(config)
+        return ExitCode.OK
+    _check_weights(config)
+    if data is None or out is None:
+        raise click.UsageError("training needs --data FACES and --out RUN (only --dry-run does without).")
+    from ...gan.device import open_device
+    from ...gan.training.runs import TrainingRun
+
+    with _group(out, device) as group:
+        where = open_device(device, bf16=config.bf16, number=group.local_rank)
+        faces = load_faces(data, config.generator.resolution, quiet=not group.leads)
+        run = TrainingRun(
+            out,
+            config=config,
+            faces=faces,
+            device=where,
+            holdout_share=holdout_share,
+            resume=resume,
+            group=group,
+            compiled=compiled,
+            start=weights,
+        )
+        finished = _finish(run, checkpoint_images, evaluate, as_json=as_json)
+    return exit_code_of(finished=finished, quiet=not group.leads)
+
+
+@contextmanager
+def _group(out: Path, device: str) -> "Iterator[Group]":
+    """Join the processes that train together; the first of them holds the run folder."""
+    from ...gan.training.distributed import open_group
+    from ...gan.training.run_lock import held
+
+    with open_group(cuda=device != "cpu") as group, held(out) if group.leads else nullcontext():
+        yield group
+
+
+def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_json: bool) -> bool:
+    """Train to the end, and show the result once for all processes; False when the run was stopped."""
+    if run.group.leads:
+        _announce(run)
+    result = _run(run, checkpoint_images)
+    run.close()
+    if run.group.leads:
+        distances = _evaluate(run, evaluate) if evaluate and result.finished else {}
+        show({**_facts(run, result), **distances}, as_json=as_json)
+    return result.finished
+
+
+def _own_settings(folder: Path) -> "OwnSettings | None":
+    from ...gan.training.own_settings import read_own_settings
+
+    return read_own_settings(folder)
+
+
+def _tell_overruled(own: "OwnSettings", weights: "Start | None", assignments: tuple[str, ...]) -> None:
+    """Say in a line, once for all processes, which options of this command line a run does not follow that goes on."""
+    if int(os.environ.get("RANK", "0")):
+        return
+    context = click.get_current_context()
+    given: dict[str, object] = {
+        f"--{name.replace('_', '-')}": context.params[name]
+        for name in SETTINGS
+        if context.get_parameter_source(name) in {ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT}
+    }
+    if weights is not None:
+        given["--from"] = weights.sha256
+    overruled = own.overruled(given, assignments)
+    if overruled:
+        say(f"the run goes on with its own settings, without {', '.join(overruled)}")
+
+
+def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
+    return {
+        "generator": str(result.generator),
+        "preset": run.config.preset,
+        "images_seen": result.images_seen,
+        "finished": result.finished,
+        "images_per_second": round(result.images_per_second, 1),
+        "device": run.trainer.device.name,
+        "processes": run.group.size,
+        **run.trainer.privacy_facts(),
+    }
+
+
+def _preset(preset: str, images: int | None, seed: int) -> "TrainingConfig":
+    from ...gan.model.presets import find_preset
+
+    chosen = dataclasses.replace(find_preset(preset), seed=seed)
+    return chosen if images is None else dataclasses.replace(chosen, total_images=images)
+
+
+def _open_start(names: tuple[str, ...]) -> "Start | None":
+    from ...gan.training.start import open_start
+
+    return open_start(*names) if names else None
+
+
+def _check_weights(config: "TrainingConfig") -> None:
+    if config.preset in IMPROVES and not config.start_sha256:
+        raise click.UsageError(
+            f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded."
+        )
+
+
+def _override(config: "TrainingConfig", assignments: tuple[str, ...]) -> "TrainingConfig":
+    from ...gan.model.config import override
+
+    return override(config, assignments)
+
+
+def _print_plan(config: "TrainingConfig") -> None:
+    import json
+
+    from ...gan.model.config import to_json
+    from ...gan.model.cost import training_cost
+
+    click.echo(json.dumps({"config": json.loads(to_json(config)), **training_cost(config)}, sort_keys=True))
+
+
+def _announce(run: "TrainingRun") -> None:
+    from ...gan.model.networks import parameter_count
+    from ...gan.model.presets import deviations
+
+    trainer, preset = run.trainer, run.config.preset
+    click.echo(
+        f"{preset}: generator {parameter_count(trainer.generator):,} weights, discriminator "
+        f"{parameter_count(trainer.discriminator):,}; {run.training_images:,} faces of "
+        f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}",
+        err=True,
+    )
+    if run.training_images < run.config.batch:
+        say(
+            f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be learned by heart"
+        )
+    for line in deviations(preset):
+        click.echo(f"deviation from the paper: {line}", err=True)
+    if trainer.images_seen:
+        click.echo(f"resumed after {trainer.images_seen:,} images", err=True)
+
+
+def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":
+    with (
+        stop_on_signals() as stopped,
+        progress_bar(run.config.total_images, "train", quiet=not run.group.leads) as advance,
+    ):
+        advance(run.trainer.images_seen)
+        seen = run.trainer.images_seen
+
+        def on_tick(tick: "Tick") -> None:
+            nonlocal seen
+            advance(tick.images_seen - seen)
+            seen = tick.images_seen
+
+        return run.run(on_tick=on_tick, stop=stopped, checkpoint_images=checkpoint_images)
+
+
+def _evaluate(run: "TrainingRun", count: int) -> dict[str, object]:
+    from ...gan.metrics.assessment import assess_run
+
+    with progress_bar(None, "evaluate") as advance:
+        return assess_run(run, count=count, on_images=advance)

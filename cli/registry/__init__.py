@@ -1,0 +1,1 @@
+"""Commands that register images and audit them."""

@@ -1,0 +1,122 @@
+"""`facechain audit`: is this image registered, by whom, and is it unaltered?"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from ..common.auditing import images_of_batch, run_audit
+from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from ..common.output import emit
+from ..common.rendering import render_again, rendering_options
+from ..common.saved_proof import write_proof
+from ..common.trusted_network import trusted_network
+from ..errors import ExitCode, UsageError
+from ..printed.audit import audit_json, audit_lines
+from .audit_many import audit_many, is_many
+from .verify import verify
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+    from ..common.rendering import Means
+
+__all__ = ("audit", "run_audit", "trusted_network", "verify")
+"""The last three were here in release 0.1.0."""
+
+_RENDERED: Final = {
+    True: "exactly the registered pixels",
+    False: "other pixels",
+    None: "nothing, no registration holds",
+}
+
+
+@click.command(
+    short_help="Trace an image or a hash to its origin.",
+    epilog=examples(
+        "facechain audit face.png",
+        "facechain audit 3f7a…c2 --json",
+        "facechain audit face.png --proof face.fcproof --trust-network genesis.json",
+        "facechain audit faces/ more.zip --out answers.csv",
+        "find . -name '*.png' | facechain audit - --out answers.jsonl",
+    ),
+)
+@click.argument("subject")
+@click.argument("more", nargs=-1)
+@click.option(
+    "--proof",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="FILE",
+    help="Write what proves the answer, also that an image is not registered, to a file for `facechain verify`.",
+)
+@click.option(
+    "--out",
+    type=click.Path(path_type=Path, dir_okay=False),
+    metavar="FILE",
+    help="Write a line for each image to a .csv or .jsonl file. The same command again goes on where it stopped.",
+)
+@click.option(
+    "--regenerate", is_flag=True, help="Render the image again and compare; needs the extra 'producer'."
+)
+@rendering_options
+@click.option(
+    "--trust-network",
+    "--network",
+    "trust_network",
+    cls=LongNameOption,
+    metavar="ID|FILE",
+    help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
+)
+@api_option
+@data_dir_option
+@json_option
+def audit(
+    *,
+    subject: str,
+    more: tuple[str, ...],
+    proof: Path | None,
+    out: Path | None,
+    regenerate: bool,
+    means: Means,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> int:
+    """Trace SUBJECT, an image file or the hash of one, to its origin. The id of a batch stands for all its images.
+
+    Of several subjects, folders and zip archives, each image has a line; `-` reads hashes and paths from standard input.
+
+    A node is asked, and not believed: the evidence is verified here, and held against headers that the data directory
+    keeps of each network. Exit codes: 0 verified, 1 not found, 2 altered or failed, 3 usage, 4 node unreachable, 7
+    withdrawn or disputed, 8 nothing settled: nothing of yours vouches for the chain, or the node may not know all
+    registrations. What a registration proves, and what not, is in
+    docs/audit.md.
+    """
+    subjects = (subject, *more)
+    if out is not None or is_many(subjects):
+        if proof is not None or regenerate:
+            option = "--regenerate" if regenerate else "--proof"
+            raise UsageError(f"option {option}", expected="one image", got="many")
+        return audit_many(
+            subjects, out=out, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
+        )
+    found = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
+    if not found.claims and (images := images_of_batch(found, api=api, data_dir=data_dir)):
+        if proof is not None or regenerate:
+            raise UsageError("subject", expected="one image", got=f"a batch of {len(images)}")
+        return audit_many(
+            images, out=None, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
+        )
+    if proof is not None:
+        write_proof(found, proof, trust_network=trust_network, api=api, data_dir=data_dir)
+    content, lines = audit_json(found), audit_lines(found)
+    story = None if found.primary is None else found.primary.story
+    is_same = None
+    if regenerate:
+        is_same = None if story is None else render_again(story, means, api=api, data_dir=data_dir)
+        content["regenerated"] = is_same
+        lines.insert(1, f"rendered again: {_RENDERED[is_same]}")
+    emit(content, as_json=as_json, lines=lines)
+    return found.result.exit_code or (ExitCode.FAILED if is_same is False else ExitCode.OK)

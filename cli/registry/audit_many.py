@@ -1,0 +1,123 @@
+"""`facechain audit` of many images: one process, one client, a line for each image and one exit code."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from ..common.auditing import trusted_and_kept
+from ..common.hexadecimal import hash_unless_file
+from ..common.output import emit, say
+from ..errors import UsageError
+
+if TYPE_CHECKING:
+    from ...node.client.auditing.asked import Asked
+    from ...node.client.auditing.many import Audited
+    from ...node.client.base.api import NodeApi
+    from ...node.settings.data_dir import DataDir
+    from ..printed.audit_file import AuditFile
+    from ..printed.audit_rows import Row
+
+STANDARD_INPUT: Final = "-"
+LIST_BYTES_MAX: Final = 2**27
+"""Of the list on standard input: two million hashes."""
+
+
+def is_many(subjects: Sequence[str]) -> bool:
+    """Tell whether more than one image may be meant."""
+    from ...node.client.auditing.asked import holds_many
+
+    return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
+
+
+def audit_many(
+    subjects: Sequence[str],
+    *,
+    out: Path | None,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> int:
+    """Audit all that the subjects name, write the answers, and return the gravest exit code.
+
+    Raises:
+        CommandError: the node fails, or the file is none of an audit. What was written stays.
+    """
+    from ...node.client.auditing.many import audit_each
+    from ...node.client.base.access import ask_node
+    from ..common.submitting import bars
+    from ..printed.audit_file import open_audit_file
+    from ..printed.audit_rows import json_line, row_of, summary, summary_line, text_line
+
+    trusted, keeper = trusted_and_kept(trust_network, data_dir)
+    given = [item for subject in subjects for item in _given(subject)]
+    line: Callable[[Audited], str] = json_line if as_json else text_line
+    with ExitStack() as stack:
+        file = None if out is None else stack.enter_context(open_audit_file(out))
+        rows: list[Row] = [] if file is None else file.rows
+        total = sum(1 for _ in _left(given, file))
+        # On a terminal, the answers themselves show how far it is.
+        progress = None if file is None and sys.stdout.isatty() else stack.enter_context(bars())
+
+        async def run(client: NodeApi) -> None:
+            done = 0
+            async for item in audit_each(client, _left(given, file), trusted=trusted, keeper=keeper):
+                if file is None:
+                    click.echo(line(item))
+                    rows.append(row_of(item))
+                else:
+                    file.add(item)
+                done += 1
+                if progress is not None:
+                    progress("audit", done, total)
+
+        ask_node(api, data_dir, run)
+    content = summary(rows)
+    if file is None:
+        say(summary_line(content))
+    else:
+        emit(content, as_json=as_json, lines=[f"{out}: {summary_line(content)}"])
+    return int(content["exit_code"])
+
+
+def _given(subject: str) -> Iterator[Path | str]:
+    """Yield a path or a hash; of standard input, one for each line."""
+    lines = [subject]
+    if subject == STANDARD_INPUT:
+        lines = [line for line in _read_list() if line.strip()]
+    for line in filter(None, lines):
+        yield line if hash_unless_file(line) is not None else Path(line)
+
+
+def _read_list() -> list[str]:
+    """Return the lines of standard input, also as Windows saves them; UsageError when it holds no list."""
+    from ...node.settings.text_files import decode_text
+
+    data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
+    if len(data) > LIST_BYTES_MAX:
+        raise UsageError("standard input", expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+    try:
+        text = decode_text(data)
+    except UnicodeDecodeError:
+        text = os.fsdecode(data).replace("\r\n", "\n")  # paths need not be UTF-8
+    if "\0" in text:
+        raise UsageError("standard input", expected="hashes and paths, one a line", got="other content")
+    return text.split("\n")
+
+
+def _left(given: Sequence[Path | str], file: AuditFile | None) -> Iterator[Asked]:
+    """Yield what has no answer yet, each name once."""
+    from ...node.client.auditing.asked import each_asked
+
+    seen: set[str] = set()
+    for item in each_asked(given):
+        if item.name not in seen and (file is None or not file.has(item.name)):
+            seen.add(item.name)
+            yield item

@@ -1,0 +1,227 @@
+"""`facechain submit`: sign a batch of images and hand it to a node, losing nothing on the way."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    passphrase_file_option,
+    wait_options,
+)
+from ..common.output import emit, facts, plain, say
+from ..common.submitting import (
+    Progress,
+    Target,
+    bars,
+    deliver,
+    read_folder,
+    submit_batch_folder,
+    target_options,
+)
+from ..errors import CommandError, UsageError
+from ..printed.submission import receipt_lines
+
+if TYPE_CHECKING:
+    from ...consensus.params import Genesis
+    from ...node.client.submitting.submission import SubmissionReceipt
+
+__all__ = (
+    "Progress",
+    "Target",
+    "bars",
+    "receipt_lines",
+    "submit",
+    "submit_batch_folder",
+    "target_options",
+)
+"""All of them were here in release 0.1.0."""
+
+
+@click.command(
+    epilog=examples(
+        "facechain submit --batch faces/ --key alice",
+        "facechain submit --batch batch.zip --key alice --wait 2 --json",
+        "facechain submit --batch faces/ --key alice --encrypt",
+        "facechain submit --resume",
+    )
+)
+@click.option(
+    "--batch",
+    type=click.Path(path_type=Path),
+    help="Folder, zip archive or image, or a folder that `facechain produce` wrote.",
+)
+@click.option("--resume", is_flag=True, help="Go on with every batch that is kept in the outbox.")
+@click.option(
+    "--key",
+    metavar="NAME",
+    envvar="FACECHAIN_KEY",
+    show_envvar=True,
+    help="Ledger key that signs: a name in the data directory, or the path of a key file.",
+)
+@click.option("--private", is_flag=True, help="Keep the seed and the look of the images off the chain.")
+@click.option(
+    "--encrypt",
+    is_flag=True,
+    help="Upload the images encrypted, for viewers that you choose with `facechain view grant`; as --private otherwise.",
+)
+@click.option(
+    "--skip-damaged", is_flag=True, help="Go without refused images and unreadable files, and name them."
+)
+@click.option("--no-objects", is_flag=True, help="Do not upload the images to the node.")
+@click.option(
+    "--dry-run", cls=LongNameOption, is_flag=True, help="Read and check the batch; sign and send nothing."
+)
+@api_option
+@wait_options
+@passphrase_file_option
+@data_dir_option
+@json_option
+@target_options
+def submit(
+    *,
+    batch: Path | None,
+    resume: bool,
+    key: str | None,
+    private: bool,
+    encrypt: bool,
+    skip_damaged: bool,
+    no_objects: bool,
+    dry_run: bool,
+    target: Target,
+    wait: int,
+    as_json: bool,
+) -> None:
+    """Sign and submit a batch of images.
+
+    The batch is written to the outbox in the data directory first, so a node that is down or a crash loses
+    nothing: `--resume` goes on. Submitting the same images again returns the receipt that is there. The node takes
+    writes with its token only: FACECHAIN_API_TOKEN, or the one in the data directory.
+    """
+    if resume == (batch is not None):
+        raise UsageError("submit", expected="--batch PATH or --resume", got="both" if resume else "neither")
+    if resume and dry_run:
+        raise UsageError(
+            "option --dry-run",
+            expected="--batch PATH",
+            got="--resume",
+            advice="facechain outbox list shows what is kept",
+        )
+    if batch is None:
+        _resume_all(target, wait=wait, key=key, as_json=as_json)
+        return
+    if dry_run:
+        _describe(target, batch, private=private or encrypt, skip_damaged=skip_damaged, as_json=as_json)
+        return
+    if key is None:
+        raise UsageError("option --key", expected="the name of a ledger key", got="none")
+    submit_batch_folder(
+        batch,
+        key=key,
+        target=target,
+        wait=wait,
+        private=private,
+        encrypt=encrypt,
+        with_objects=not no_objects,
+        skip_damaged=skip_damaged,
+        on_receipt=lambda receipt: _emit(receipt, as_json=as_json),
+    )
+
+
+def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) -> None:
+    """Deliver every group that is not finished; the first failure is raised after all were tried."""
+    from ...node.client.submitting.outbox import Outbox
+
+    outbox = Outbox.of(target.data_dir)
+    receipts: list[SubmissionReceipt] = []
+    failures: list[CommandError] = []
+    with bars() as progress:
+        for group in outbox.groups():
+            draft = group.draft()
+            wanted = max(wait, draft.wait)
+            if _is_finished(group.receipt(), wanted):
+                continue
+            try:
+                receipt = deliver(
+                    target,
+                    outbox,
+                    group,
+                    key=key or draft.key,
+                    wait=wanted,
+                    folder=None,
+                    with_objects=None,
+                    progress=progress,
+                    on_receipt=receipts.append,
+                )
+            except CommandError as error:
+                failures.append(error)
+            else:
+                say(f"{receipt.images} images of {draft.path}: {receipt.level}")
+    content = {"receipts": [receipt.to_json() for receipt in receipts], "failures": len(failures)}
+    lines = [line for receipt in receipts for line in receipt_lines(receipt)] or ["nothing to resume"]
+    emit(content, as_json=as_json, lines=[] if failures and not receipts else lines)
+    for other in failures[1:]:
+        say(f"error: {other.diagnostics()}")
+    if failures:
+        raise failures[0]
+
+
+def _is_finished(receipt: dict[str, Any] | None, wait: int) -> bool:
+    return bool(receipt and receipt["complete"] and receipt["confirmations"] >= max(wait, 1))
+
+
+def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool, as_json: bool) -> None:
+    """Print what would be submitted."""
+    from ...node.client.submitting.submission import make_draft, records_per_part, split
+
+    with bars() as progress:
+        folder = read_folder(batch, progress, skip_damaged=skip_damaged)
+    genesis = _genesis(target)
+    draft = make_draft(
+        folder, author=b"", network=genesis.network_id, key="", private=private, wait=0, with_objects=False
+    )
+    parts = split(draft, folder.records, folder.looks, genesis.params)
+    content = {
+        "dry_run": True,
+        "network_id": genesis.network_id.hex(),
+        "images": len(folder.records),
+        "width": folder.width,
+        "height": folder.height,
+        "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in draft.sizes],
+        "public": draft.public,
+        "stages": [stage.label for stage in folder.stages],
+        "parts": [len(part.payload.records) for part in parts],
+        "images_per_part": records_per_part(genesis.params, public=draft.public),
+        "payload_bytes": sum(len(part.payload.encode()) for part in parts),
+        "left_out": list(folder.omitted),
+    }
+    sizes = draft.sizes or ((len(folder.records), folder.width, folder.height),)
+    told = {
+        **content,
+        "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
+        "parts": len(parts),
+    }
+    for name in ("width", "height", "left_out"):
+        del told[name]
+    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
+
+
+def _genesis(target: Target) -> Genesis:
+    from ...node.client.base.access import ask_node
+    from ...node.settings.genesis_file import read_genesis
+
+    try:
+        return read_genesis(target.data_dir.genesis_file)
+    except FileNotFoundError:
+        return ask_node(target.api, target.data_dir, lambda client: client.genesis())
+
+
+def _emit(receipt: SubmissionReceipt, *, as_json: bool) -> None:
+    emit(receipt.to_json(), as_json=as_json, lines=receipt_lines(receipt))

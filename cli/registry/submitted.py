@@ -1,0 +1,97 @@
+"""`facechain outbox`: the batches that were submitted from this data directory."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import columns, emit, facts, plain, say
+from ..errors import NotFoundError
+
+if TYPE_CHECKING:
+    from ...node.client.submitting.outbox import Group
+    from ...node.settings.data_dir import DataDir
+
+_DIGITS_SHOWN = 12
+
+
+@click.group()
+def outbox() -> None:
+    """See and drop the batches that were submitted from here."""
+
+
+@outbox.command(name="list", epilog=examples("facechain outbox list", "facechain outbox list --json"))
+@data_dir_option
+@json_option
+def list_command(*, data_dir: DataDir, as_json: bool) -> None:
+    """List the batches, the oldest first, with what is known of each."""
+    from ...node.client.submitting.outbox import Outbox
+
+    content = [_summary(group) for group in Outbox.of(data_dir).groups()]
+    rows = [
+        (item["id"][:_DIGITS_SHOWN], f"{item['images']:,}", item["state"], item["path"]) for item in content
+    ]
+    lines = columns(("ID", "IMAGES", "STATE", "FROM"), rows) if rows else ["the outbox is empty"]
+    emit(content, as_json=as_json, lines=lines)
+
+
+@outbox.command(
+    epilog=examples("facechain outbox receipt 3cfd01b2", "facechain outbox receipt 3cfd01b2 --json")
+)
+@click.argument("batch", metavar="ID")
+@data_dir_option
+@json_option
+def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
+    """Show the receipt of a batch as it was known last. The beginning of its ID is enough."""
+    content = _find(data_dir, batch).receipt()
+    if content is None:
+        raise NotFoundError(
+            f"batch {batch}",
+            expected="a receipt",
+            got="none yet",
+            advice="facechain submit --resume sends it",
+        )
+    told = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
+    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
+
+
+@outbox.command(epilog=examples("facechain outbox drop 3cfd01b2"))
+@click.argument("batch", metavar="ID")
+@data_dir_option
+def drop(*, batch: str, data_dir: DataDir) -> None:
+    """Forget a batch: `submit --resume` does not go on with it.
+
+    What a node has already is sealed all the same. `facechain retract` withdraws it.
+    """
+    group = _find(data_dir, batch)
+    state = _summary(group)["state"]
+    group.drop()
+    say(f"dropped {group.path.name}, which was {state}")
+
+
+def _summary(group: Group) -> dict[str, Any]:
+    draft, known = group.draft(), group.receipt()
+    return {
+        "id": group.path.name,
+        "images": len(group.records()),
+        "state": "not sent" if known is None else str(known["level"]),
+        "path": draft.path,
+        "key": draft.key,
+        "network": None if draft.network is None else draft.network.hex(),
+    }
+
+
+def _find(data_dir: DataDir, batch: str) -> Group:
+    from ...node.client.submitting.outbox import Outbox
+
+    found = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
+    if len(found) != 1:
+        raise NotFoundError(
+            f"batch {batch}",
+            expected="the beginning of one ID of the outbox",
+            got=f"that of {len(found)}",
+            advice="facechain outbox list shows them",
+        )
+    return found[0]

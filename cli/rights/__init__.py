@@ -1,0 +1,1 @@
+"""Commands for keys, roles, viewers and checkpoints."""

@@ -1,0 +1,204 @@
+"""`facechain checkpoint`: administrators vouch for blocks, so that no chain forks off below them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import signal
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from ...node.client.base.checkpoints import BLOCKS_BETWEEN, MARGIN_BLOCKS
+from ..common.keyring import Passphrases, open_key
+from ..common.options import (
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    key_option,
+    passphrase_file_option,
+    signing_options,
+)
+from ..common.output import columns, emit, facts, say
+from ..common.statements import receipt_json, receipt_lines
+from ..errors import NotFoundError, UsageError
+
+if TYPE_CHECKING:
+    from ...node.client.base.answers import StatementStatus
+    from ...node.client.base.api import NodeApi
+    from ...node.client.base.checkpoints import Checkpoints, EndorsedBlock
+    from ...node.client.submitting.authoring import Author
+    from ...node.client.witnessing.witness import Report
+    from ...node.settings.data_dir import DataDir
+
+KEY_DIGITS: Final = 16
+
+
+@click.group()
+def checkpoint() -> None:
+    """Declare a block final as a witness.
+
+    Nodes never leave the chain below a checkpoint that enough administrators vouch for.
+    """
+
+
+@checkpoint.command(
+    epilog=examples("facechain checkpoint create --key alice", "facechain checkpoint create 1200 --key alice")
+)
+@click.argument("height", type=click.IntRange(min=0), required=False)
+@signing_options
+def create(
+    *,
+    height: int | None,
+    key: str,
+    passphrase_file: Path | None,
+    data_dir: DataDir,
+    api: str,
+    wait: int,
+    timeout: float,
+    as_json: bool,
+) -> None:
+    """Vouch for the block at HEIGHT of the node's chain.
+
+    Without HEIGHT, the block 6 below the tip. The node's word is taken for which block that is: ask your own. A key
+    never vouches for two chains; what it said is kept in the data directory.
+    """
+    from ...node.client.base.access import ask_node
+    from ...node.client.witnessing.vouching import Voucher
+
+    author = _author(data_dir, key, passphrase_file)
+
+    async def vouch(client: NodeApi) -> tuple[int, StatementStatus]:
+        node = await author.greet(client)
+        tip = node.height
+        wanted = tip - MARGIN_BLOCKS if height is None else height
+        if not 0 <= wanted <= tip:
+            expected = f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}"
+            raise UsageError("height", expected=expected, got=str(tip if height is None else height))
+        status = await Voucher.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
+        if wait:
+            status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout)
+        return wanted, status
+
+    found, status = ask_node(api, data_dir, vouch)
+    lines = receipt_lines(f"checkpoint of block {found}", status)
+    emit(receipt_json(status), as_json=as_json, lines=lines)
+
+
+def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author:
+    from ...node.client.submitting.authoring import Author, known_network
+
+    return Author(
+        key=open_key(data_dir, key, Passphrases(file=passphrase_file)), network_id=known_network(data_dir)
+    )
+
+
+@checkpoint.command(
+    epilog=examples(
+        "facechain checkpoint witness --key alice",
+        "facechain checkpoint witness --key alice --passphrase-file /run/secrets/alice --api http://192.0.2.1:7441",
+    )
+)
+@click.option(
+    "--every",
+    type=click.IntRange(min=1),
+    default=BLOCKS_BETWEEN,
+    show_default=True,
+    metavar="BLOCKS",
+    help="Vouch for the multiples of this power of two. All witnesses of a network need the same.",
+)
+@click.option(
+    "--depth",
+    type=click.IntRange(min=0),
+    default=MARGIN_BLOCKS,
+    show_default=True,
+    metavar="BLOCKS",
+    help="How far below the tip a block must be.",
+)
+@key_option
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def witness(
+    *,
+    every: int,
+    depth: int,
+    key: str,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Vouch for blocks by itself, until Ctrl-C or SIGTERM.
+
+    Follows a node and signs checkpoints, and nothing else. The node never sees the key. It can be ended at any moment,
+    and never vouches for two chains. With --json it prints each step as a line.
+    """
+    if every & (every - 1):
+        raise UsageError("option --every", expected="a power of two, so that different ones meet", got=every)
+
+    def tell(report: Report) -> None:
+        if as_json:
+            click.echo(json.dumps(report.to_json()))
+        else:
+            say(f"{report.state}: {report.text}")
+
+    author = _author(data_dir, key, passphrase_file)
+    asyncio.run(_witness(api, author, data_dir, every=every, depth=depth, tell=tell))
+
+
+async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
+    """Run a witness until a signal comes."""
+    from ...node.client.base.access import api_token
+    from ...node.client.base.api import NodeApi
+    from ...node.client.witnessing.witness import Witness
+
+    async with NodeApi(api, token=api_token(data_dir)) as client:
+        work = asyncio.ensure_future(Witness(client, author, data_dir, **how).run())
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+        with suppress(asyncio.CancelledError):
+            await work
+
+
+@checkpoint.command(epilog=examples("facechain checkpoint show", "facechain checkpoint show --json"))
+@api_option
+@data_dir_option
+@json_option
+def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
+    """Print the highest checkpoint that enough administrators vouch for, and whose votes are missing since."""
+    from ...node.client.base.access import ask_node
+
+    board = ask_node(api, data_dir, lambda client: client.checkpoints())
+    found, rows = board.in_force, _lacking(board)
+    content = {
+        "height": None if found is None else found.height,
+        "hash": None if found is None else found.hash.hex(),
+        "lacking": [
+            {"height": block.height, "hash": block.hash.hex(), "administrators": [key.hex() for key in keys]}
+            for block, keys in rows
+        ],
+    }
+    lines = [] if found is None else facts((("height", found.height), ("hash", found.hash.hex())))
+    if rows:
+        table = [_row(board, block, keys) for block, keys in rows]
+        lines += ["", *columns(("BLOCK", "VOTES", "MISSING"), table)]
+    if found is not None or rows:
+        emit(content, as_json=as_json, lines=lines)
+    if found is None:
+        raise NotFoundError("checkpoint", expected="one with enough approvals", got="none yet")
+
+
+def _lacking(board: Checkpoints) -> list[tuple[EndorsedBlock, list[bytes]]]:
+    """Return the blocks that some administrators vouched for and others did not, with these, highest first."""
+    found = [(block, sorted(board.administrators - block.approvals)) for block in board.blocks.values()]
+    return [(block, keys) for block, keys in found if keys]
+
+
+def _row(board: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:
+    votes = f"{len(board.approvals(block.height))} of {board.quorum}"
+    return str(block.height), votes, " ".join(key.hex()[:KEY_DIGITS] for key in missing)

@@ -1,0 +1,297 @@
+"""`facechain view`: a viewer's key, grants of the content keys of private batches, and the images that they open."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from ...node.client.submitting.authoring import known_network
+from ..common.hexadecimal import read_hash
+from ..common.keyring import Passphrases, open_key, public_key
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    passphrase_file_option,
+    signing_options,
+)
+from ..common.output import emit, facts, say
+from ..common.statements import say_and_report
+from ..errors import CheckFailedError, NotFoundError, UsageError
+
+if TYPE_CHECKING:
+    from ...consensus.payloads import ViewGrant
+    from ...node.client.base.api import NodeApi
+    from ...node.settings.data_dir import DataDir
+
+OUT = click.option(
+    "--out",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, dir_okay=False),
+    required=True,
+    metavar="FILE",
+    help="File to write, of mode 0600; must not exist.",
+)
+
+
+UNPROTECTED = "warning: the viewer's key has no passphrase: whoever reads {path} can open what it is granted"
+
+
+@click.group()
+def view() -> None:
+    """Let viewers open private batches.
+
+    A viewer makes a key (`view key`); administrators grant its owner the role with it (`role propose --grant
+    viewer --encryption-key`). Whoever registered a batch (`submit --encrypt`) then wraps its content key for that
+    viewer (`view grant`), who opens the images (`view show`).
+    """
+
+
+@view.command(
+    epilog=examples(
+        "facechain view key --out viewer.pem",
+        "facechain view key --out viewer.pem --passphrase-file /run/secrets/viewer",
+    )
+)
+@OUT
+@click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted; for test networks only.")
+@passphrase_file_option
+@json_option
+def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
+    """Make a viewer's key and print its public part, which the role grant names."""
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+    from ...node.keys.view_keys import public_bytes, write_view_key
+
+    made = X25519PrivateKey.generate()
+    passphrase = None if no_passphrase else Passphrases(file=passphrase_file).new(out.name)
+    write_view_key(out, made, passphrase)
+    if passphrase is None:
+        say(UNPROTECTED.format(path=out))
+    public = public_bytes(made).hex()
+    emit(
+        {"encryption_key": public, "file": str(out)},
+        as_json=as_json,
+        lines=facts((("encryption key", public), ("file", out))),
+    )
+
+
+@view.command(
+    epilog=examples(
+        "facechain view grant 9d3e…01 6f1c…9a --key alice --wait 1",
+        "facechain view grant 9d3e…01 6f1c…9a --content-key batch.key --key alice --until 5000",
+    )
+)
+@click.argument("batch")
+@click.argument("viewer")
+@click.option(
+    "--content-key",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    metavar="FILE",
+    help="The batch's content key: a file of 32 bytes, of mode 0600.  [default: that of `submit --encrypt`]",
+)
+@click.option(
+    "--until",
+    "until_height",
+    cls=LongNameOption,
+    type=click.IntRange(min=1, max=2**63 - 1),
+    metavar="HEIGHT",
+    help="Last block for which the grant holds; needs protocol version 2.  [default: no end]",
+)
+@signing_options
+def grant(
+    *,
+    batch: str,
+    viewer: str,
+    content_key: Path | None,
+    until_height: int | None,
+    key: str,
+    passphrase_file: Path | None,
+    data_dir: DataDir,
+    api: str,
+    **sending: Any,
+) -> None:
+    """Wrap the content key of BATCH (an id) for VIEWER (a public key, or a key of this machine).
+
+    Only the batch's author can. The node's word is taken for the viewer's encryption key: ask your own. What
+    was granted cannot be taken back, since a viewer may keep the key. After --until, `view open` and `view show` no
+    longer take the grant.
+    """
+    from ...consensus.kinds import Kind
+    from ...consensus.payloads import ViewGrant
+    from ...node.client.base.access import ask_node
+    from ...node.client.viewing import authors_key
+    from ...node.keys import view_keys
+
+    batch_id, viewer_key = read_hash("BATCH", batch), public_key(data_dir, viewer)
+    passphrases = Passphrases(file=passphrase_file)
+    given = None if content_key is None else _content_key(content_key)
+    author = open_key(data_dir, key, passphrases)
+
+    async def find(client: NodeApi) -> tuple[bytes, bytes, bytes]:
+        found = await client.encryption_key(viewer_key)
+        if found is None:
+            raise NotFoundError(
+                f"viewer {viewer_key.hex()}", expected="a key with role viewer", got="one without it"
+            )
+        network_id = known_network(data_dir) or (await client.status()).network_id
+        return network_id, found, given or await authors_key(client, batch_id, author, network_id)
+
+    network_id, encryption_key, secret = ask_node(api, data_dir, find)
+    about = view_keys.Grant(network_id=network_id, batch=batch_id, viewer=viewer_key)
+    try:
+        wrapped = view_keys.wrap(secret, encryption_key, about)
+    except ValueError as error:
+        raise CheckFailedError("encryption key", expected="an X25519 key", got=str(error)) from error
+    say_and_report(
+        "view grant",
+        Kind.VIEW_GRANT,
+        ViewGrant(batch=batch_id, viewer=viewer_key, wrapped_key=wrapped, until_height=until_height),
+        key=key,
+        author=author,
+        passphrases=passphrases,
+        data_dir=data_dir,
+        api=api,
+        **sending,
+    )
+
+
+@view.command("open", epilog=examples("facechain view open 51ac…7e --view-key viewer.pem --out batch.key"))
+@click.argument("grant_id", metavar="GRANT")
+@click.option(
+    "--view-key",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    required=True,
+    metavar="FILE",
+    help="The viewer's key, as `view key` made it.",
+)
+@OUT
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def open_grant(
+    *,
+    grant_id: str,
+    view_key: Path,
+    out: Path,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Take the content key out of GRANT, the id of a view grant, and write it to a file."""
+    from ...node.client.base.access import ask_node
+    from ...node.client.viewing import find_grant
+    from ...node.keys import view_keys
+    from ...node.keys.private_files import create_private_file
+
+    wanted = read_hash("GRANT", grant_id)
+    trusted = known_network(data_dir)
+
+    async def find(client: NodeApi) -> tuple[ViewGrant, bytes]:
+        status = await client.status()
+        network_id = trusted or status.network_id
+        return await find_grant(client, wanted, network_id, status.height), network_id
+
+    payload, network_id = ask_node(api, data_dir, find)
+    private = view_keys.read_view_key(view_key, Passphrases(file=passphrase_file).existing)
+    about = view_keys.Grant(network_id=network_id, batch=payload.batch, viewer=payload.viewer)
+    create_private_file(out, view_keys.unwrap(payload.wrapped_key, private, about))
+    say(f"wrote {out}")
+    rows = {"batch": payload.batch.hex(), "viewer": payload.viewer.hex()}
+    emit({**rows, "file": str(out)}, as_json=as_json, lines=facts(tuple(rows.items())))
+
+
+@view.command(
+    epilog=examples(
+        "facechain view show 9d3e…01 --view-key viewer.pem --out faces/",
+        "facechain view show 51ac…7e --view-key viewer.pem --out faces/",
+        "facechain view show 9d3e…01 --key alice --out faces/",
+    )
+)
+@click.argument("subject", metavar="IMAGE|BATCH")
+@click.option(
+    "--view-key",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    metavar="FILE",
+    help="The viewer's key, as `view key` made it.",
+)
+@click.option(
+    "--content-key",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    metavar="FILE",
+    help="Instead: the batch's content key, as `view open` wrote it.",
+)
+@click.option("--key", metavar="NAME", help="Instead: the ledger key that registered the batch.")
+@click.option(
+    "--out",
+    cls=LongNameOption,
+    type=click.Path(path_type=Path, file_okay=False),
+    required=True,
+    metavar="FOLDER",
+    help="Where the images go; files that are there stay as they are.",
+)
+@passphrase_file_option
+@api_option
+@data_dir_option
+@json_option
+def show(
+    *,
+    subject: str,
+    view_key: Path | None,
+    content_key: Path | None,
+    key: str | None,
+    out: Path,
+    passphrase_file: Path | None,
+    api: str,
+    data_dir: DataDir,
+    as_json: bool,
+) -> None:
+    """Open the images of a private batch that was submitted with --encrypt.
+
+    Names a BATCH by its id, or one IMAGE of it by its hash or as a file. Each image is checked against its record on
+    the chain.
+    """
+    from ...node.client.base.access import ask_node
+    from ..common.opened_images import Opener, fetch_images
+
+    if [view_key, content_key, key].count(None) != 2:
+        got = "none" if {view_key, content_key, key} == {None} else "more than one"
+        raise UsageError("key", expected="one of --view-key, --content-key and --key", got=got)
+    passphrases = Passphrases(file=passphrase_file)
+    opener: Opener
+    if content_key is not None:
+        opener = _content_key(content_key)
+    elif view_key is not None:
+        from ...node.keys.view_keys import read_view_key
+
+        opener = read_view_key(view_key, passphrases.existing)
+    else:
+        opener = open_key(data_dir, str(key), passphrases)
+    shown = ask_node(
+        api,
+        data_dir,
+        lambda client: fetch_images(client, subject, opener, out, trusted=known_network(data_dir)),
+    )
+    emit(shown.to_json(), as_json=as_json, lines=shown.lines())
+    shown.check()
+
+
+def _content_key(path: Path) -> bytes:
+    from ...node.keys.private_files import read_private_file
+    from ...node.keys.view_keys import CONTENT_KEY_BYTES
+
+    secret = read_private_file(path, max_bytes=CONTENT_KEY_BYTES)
+    if len(secret) != CONTENT_KEY_BYTES:
+        got = f"{len(secret)}" if len(secret) < CONTENT_KEY_BYTES else "more"
+        raise UsageError(str(path), expected=f"{CONTENT_KEY_BYTES} bytes", got=got)
+    return secret

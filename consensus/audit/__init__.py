@@ -1,0 +1,1 @@
+"""Proofs, the light client that checks them, and the result of an audit."""

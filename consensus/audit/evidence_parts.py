@@ -1,0 +1,133 @@
+"""Checks of single parts of evidence: one header, one statement and its place, one entry of the state.
+
+Owns no order of checks; :mod:`.proofs` walks them for an image, :mod:`.proof_files` for a role.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+
+from ..base import merkle
+from ..base.errors import DecodeError, ProofError
+from ..base.hashing import HASH_BYTES, sha256, tagged_hash
+from ..block import BODY_TAG, Header, SealedHeader
+from ..kinds import SEALING_ROLE
+from ..params import Genesis, Params, Retarget
+from ..retarget import fixed_bits
+from ..statement import Statement
+from ..upgrade import SUPPORTED_VERSIONS
+from ..work import bits_to_target, meets_target
+from .checkpoint_chain import Link, SeenLink, check_links
+from .evidence import StatementProof
+from .light import LightClient
+from .state_proof import EntryProof, check_role_entry
+
+
+def check_signed(statement: Statement, network_id: bytes) -> None:
+    """Check that a statement's author signed it with this payload; raises ProofError."""
+    if sha256(statement.payload) != statement.header.payload_hash:
+        raise ProofError("payload", expected=statement.header.payload_hash.hex(), got="another")
+    if not statement.has_valid_signature(network_id):
+        raise ProofError("signature of a stage", expected=statement.author.hex(), got="another")
+
+
+def check_after_genesis(header: Header, genesis: Genesis) -> None:
+    """Check that a block is later than block 0, as the rules of headers imply; raises ProofError."""
+    if header.height > 0 and header.time_ms <= genesis.time_ms:
+        raise ProofError(
+            f"time of block {header.height}",
+            expected=f"after the genesis, {genesis.time_ms} ms",
+            got=f"{header.time_ms} ms",
+        )
+
+
+def check_sealed(sealed: SealedHeader, network_id: bytes) -> None:
+    """Check version and seal of a header; raises ProofError."""
+    if sealed.header.version not in SUPPORTED_VERSIONS:
+        known = ", ".join(map(str, sorted(SUPPORTED_VERSIONS)))
+        raise ProofError(
+            "header version", expected=f"one that is known here ({known})", got=sealed.header.version
+        )
+    if not sealed.has_valid_seal(network_id):
+        raise ProofError(
+            f"seal of block {sealed.height}", expected=f"one by {sealed.header.producer.hex()}", got="another"
+        )
+
+
+def check_bits(header: Header, params: Params) -> None:
+    """Check that a header's target is one that the network could ask for; raises ProofError."""
+    if params.retarget is Retarget.FIXED:
+        if header.bits != fixed_bits(params.fixed_digits):
+            raise ProofError(
+                "bits", expected=f"{fixed_bits(params.fixed_digits):#010x}", got=f"{header.bits:#010x}"
+            )
+    elif bits_to_target(header.bits) > bits_to_target(params.pow_limit_bits):
+        raise ProofError(
+            "bits", expected=f"at most {params.pow_limit_bits:#010x}", got=f"{header.bits:#010x}"
+        )
+
+
+def check_paid(header: Header) -> None:
+    """Check that a header has the work that it claims; raises ProofError."""
+    if not meets_target(header.hash, header.bits):
+        raise ProofError("work", expected=f"below the target of {header.bits:#010x}", got=header.hash.hex())
+
+
+def check_producer(
+    sub_roots: tuple[bytes, ...], sealed: SealedHeader, role: EntryProof, what: str = "seal"
+) -> None:
+    """Check that the key that sealed a block was a producer then, by a later state; raises ProofError, DecodeError."""
+    producer, height = sealed.header.producer, sealed.height
+    if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
+        raise ProofError(what, expected=f"a producer at height {height}", got=producer.hex())
+
+
+def check_linked(
+    genesis: Genesis, links: Sequence[Link], anchor: SealedHeader, seen: SeenLink | None
+) -> None:
+    """Check that links, if there are any, lead to the anchor, and agree with the link seen before.
+
+    Raises:
+        ProofError, RuleViolation, DecodeError: a link does not hold.
+    """
+    if not links:
+        return
+    check_links(genesis, links)
+    if links[-1].sealed != anchor:
+        raise ProofError(
+            "last link", expected=f"the tip {anchor.hash.hex()}", got=links[-1].sealed.hash.hex()
+        )
+    if seen is not None:
+        seen.accept(genesis, links)
+
+
+def confirm(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:
+    """Return a header's confirmations on a proven chain of headers of the same network; raises ProofError."""
+    if headers.genesis.network_id != genesis.network_id:
+        raise ProofError(
+            "network of the headers", expected=genesis.network_id.hex(), got=headers.genesis.network_id.hex()
+        )
+    return headers.check_on_chain(anchor.header)
+
+
+def check_in_body(proof: StatementProof, header: Header) -> None:
+    """Check that a statement stands in the body that a header commits to; raises ProofError."""
+    sizes = struct.pack(">QQ", proof.count, proof.byte_count)
+    root = tagged_hash(BODY_TAG, sizes, proof.tree_root)
+    if root != header.body_root:
+        raise ProofError("body root", expected=header.body_root.hex(), got=root.hex())
+    merkle.check_inclusion(
+        leaf=merkle.leaf_hash(proof.statement.leaf),
+        index=proof.index,
+        size=proof.count,
+        proof=proof.path,
+        root=proof.tree_root,
+    )
+
+
+def read_checkpoint(value: bytes) -> tuple[int, bytes]:
+    """Read the state's checkpoint entry as (height, block hash); raises DecodeError."""
+    if len(value) != 8 + HASH_BYTES:
+        raise DecodeError("checkpoint", expected=f"{8 + HASH_BYTES} bytes", got=f"{len(value)} bytes")
+    return int.from_bytes(value[:8], "big"), value[8:]

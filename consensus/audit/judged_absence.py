@@ -1,0 +1,149 @@
+"""The judgement on a proof that pixels are not registered.
+
+Owns the order of its checks. A stranger's chain has as little in it as one likes, so the proof counts only when
+something of the auditor's own vouches for its tip (:class:`.judgement.Own`).
+
+Source: ``docs/audit.md``, section "The proof of absence".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Final
+
+from ..apply import genesis_block
+from ..base.errors import ProofError
+from ..params import Genesis, read_known_genesis
+from ..upgrade import has_second_rules
+from .absence_file import AbsenceFile
+from .checkpoint_chain import SeenLink
+from .evidence_parts import (
+    check_after_genesis,
+    check_bits,
+    check_linked,
+    check_paid,
+    check_producer,
+    check_sealed,
+    confirm,
+)
+from .judgement import Own, Result, Voucher, newest_link, voucher_of
+from .proofs import Row, Status, Verdict, walk_layers
+from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JudgedAbsence:
+    """What a proof of absence is worth to somebody."""
+
+    result: Result
+    """NOT_FOUND when it is proven and the chain counts, else UNVOUCHED or FAILED."""
+    headline: str
+    """The sentence that matters."""
+    verdict: Verdict
+    pixel_hash: bytes
+    height: int
+    """The block up to which nothing has these pixels."""
+    block_hash: bytes
+    time_ms: int
+    """The block's time."""
+    voucher: Voucher | None
+    seen: SeenLink | None
+    """What to remember as the newest link: that of the file, or the one known before."""
+
+
+def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = None) -> JudgedAbsence:
+    """Check a proof of absence for the pixels in hand, if there are any. Never raises for what is in the file."""
+    anchor, seen = file.anchor, own.seen
+    headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
+    verdict = walk_layers(_Walk(file, replace(own, headers=headers), pixel_hash), _LAYERS)
+    failure = verdict.failure
+    voucher = None if failure is not None else voucher_of(file, own, headers)
+    until = f"up to block {anchor.height}"
+    if failure is not None:
+        result, headline = Result.FAILED, f"the proof does not hold: layer {failure.name}: {failure.detail}"
+    elif voucher is None:
+        result = Result.UNVOUCHED
+        headline = f"not registered {until} of a chain that nothing of yours vouches for"
+    else:
+        result, headline = Result.NOT_FOUND, f"proven: these pixels are not registered {until}"
+        if file.links and own.network_id is not None:
+            seen = newest_link(file, own)
+    return JudgedAbsence(
+        result=result,
+        headline=headline,
+        verdict=verdict,
+        pixel_hash=file.pixel_hash,
+        height=anchor.height,
+        block_hash=anchor.hash,
+        time_ms=anchor.header.time_ms,
+        voucher=voucher,
+        seen=seen,
+    )
+
+
+class _Walk:
+    """The checks of one file. Each returns what it found, or raises ConsensusError."""
+
+    def __init__(self, file: AbsenceFile, own: Own, pixel_hash: bytes | None) -> None:
+        self.file = file
+        self.own = own
+        self.given = pixel_hash
+        self.anchor = file.anchor
+
+    @cached_property
+    def genesis(self) -> Genesis:
+        """The genesis, its signatures checked."""
+        return read_known_genesis(self.file.genesis)
+
+    def check_pixels(self) -> Row:
+        if self.given is not None and self.given != self.file.pixel_hash:
+            raise ProofError("pixel hash", expected=self.given.hex(), got=self.file.pixel_hash.hex())
+        return Status.PASSED, f"pixel hash {self.file.pixel_hash.hex()}"
+
+    def check_header(self) -> Row:
+        check_after_genesis(self.anchor.header, self.genesis)
+        check_sealed(self.anchor, self.genesis.network_id)
+        check_producer(self.file.sub_roots, self.anchor, self.file.anchor_role)
+        sealer = self.anchor.header.producer.hex()
+        return Status.PASSED, f"block {self.anchor.height} {self.anchor.hash.hex()}, sealed by {sealer}"
+
+    def check_work(self) -> Row:
+        check_bits(self.anchor.header, self.genesis.params)
+        check_paid(self.anchor.header)
+        return Status.PASSED, "the block's hash is below its target"
+
+    def check_chain(self) -> Row:
+        genesis, anchor, links = self.genesis, self.anchor, self.file.links
+        if self.own.network_id is not None and genesis.network_id != self.own.network_id:
+            raise ProofError("network", expected=self.own.network_id.hex(), got=genesis.network_id.hex())
+        check_sub_roots(anchor.header.state_root, self.file.sub_roots)
+        check_ancestor(
+            self.file.sub_roots,
+            below=anchor.height,
+            height=0,
+            block_hash=genesis_block(genesis)[0].hash,
+            path=self.file.genesis_path,
+        )
+        check_linked(genesis, links, anchor, self.own.seen)
+        if self.own.headers is not None:
+            confirm(self.own.headers, genesis, anchor)
+        return Status.PASSED, f"network {genesis.network_id.hex()}, links from the genesis: {len(links)}"
+
+    def check_index(self) -> Row:
+        """Below version 2 a state commits to no records, so that an empty index says nothing."""
+        version = self.anchor.header.version
+        if not has_second_rules(version):
+            raise ProofError("header version", expected="2 or later, which commits to records", got=version)
+        self.file.proof.check(self.file.sub_roots[INDEX_ROOT], self.file.pixel_hash)
+        return Status.PASSED, f"{self.file.proof.records} records, none with these pixels"
+
+
+_LAYERS: Final[tuple[tuple[str, Callable[[_Walk], Row]], ...]] = (
+    ("pixels", _Walk.check_pixels),
+    ("header", _Walk.check_header),
+    ("work", _Walk.check_work),
+    ("chain", _Walk.check_chain),
+    ("record index", _Walk.check_index),
+)

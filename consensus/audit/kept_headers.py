@@ -1,0 +1,65 @@
+"""The end of one's own chain of headers, kept so that a light client can go on from there.
+
+Owns what is kept and its bytes. It is to be read by who wrote it: nothing here is proven, so it may come from nobody
+else. Headers that hang together and paid for their work show that the file is whole.
+"""
+
+from __future__ import annotations
+
+import itertools
+from dataclasses import dataclass
+from typing import Final, Self
+
+from ..base.encoding import U64, as_array, as_bytes, as_uint, pack, split_fixed, unpack
+from ..base.errors import DecodeError
+from ..base.hashing import HASH_BYTES
+from ..block import HEADER_BYTES, Header
+from ..work import meets_target
+
+MAGIC: Final = b"FCKEPT\x00\x00"
+VERSION: Final = 1
+"""Version of the file, u16 big-endian after the magic bytes."""
+
+MAX_HEADERS: Final = 4_096
+_MAX_BYTES: Final = MAX_HEADERS * HEADER_BYTES + 256
+_PREFIX_BYTES: Final = len(MAGIC) + 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptHeaders:
+    """See the module's text."""
+
+    network_id: bytes
+    first_time_ms: int
+    """Time of block 1, from which the targets of all later blocks follow; that of block 0 while there is no other."""
+    chainwork: int
+    """Work from where the client started up to the first of the headers."""
+    headers: tuple[Header, ...]
+    """Consecutive ones of the best chain, the tip last."""
+
+    def encode(self) -> bytes:
+        """Return the content of a file: magic, version, canonical MessagePack."""
+        headers = b"".join(header.encode() for header in self.headers)
+        work = self.chainwork.to_bytes(HASH_BYTES, "big")
+        return MAGIC + VERSION.to_bytes(2, "big") + pack([self.network_id, self.first_time_ms, work, headers])
+
+    @classmethod
+    def decode(cls, data: bytes) -> Self:
+        """Read what `encode` wrote; raises DecodeError, also when the headers do not hang together."""
+        if data[:_PREFIX_BYTES] != MAGIC + VERSION.to_bytes(2, "big"):
+            raise DecodeError("kept headers", expected=f"a file of version {VERSION}", got="other content")
+        fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "kept headers", 4)
+        packed = as_bytes(fields[3], "headers")
+        parts = split_fixed(packed, "headers", size=HEADER_BYTES, max_items=MAX_HEADERS)
+        headers = tuple(Header.decode(part) for part in parts)
+        for parent, child in itertools.pairwise(headers):
+            if child.previous != parent.hash or not meets_target(child.hash, child.bits):
+                raise DecodeError("kept headers", expected="headers that hang together", got=child.height)
+        if not headers:
+            raise DecodeError("kept headers", expected="at least one", got="none")
+        return cls(
+            network_id=as_bytes(fields[0], "network id", size=HASH_BYTES),
+            first_time_ms=as_uint(fields[1], "time of block 1", U64),
+            chainwork=int.from_bytes(as_bytes(fields[2], "work", size=HASH_BYTES), "big"),
+            headers=headers,
+        )

@@ -1,0 +1,75 @@
+"""Names of keys: what administrators call the organisation behind one.
+
+Owns how a name stands in the note of a role proposal, which names are allowed, and which look alike. A name counts when
+the proposal opened the role of a key that registers images, so the administrators vouched for both at once.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable
+from typing import Final
+
+from ..base.errors import DecodeError
+from ..kinds import PERMISSIONS, Kind, RoleAction
+from ..payloads import RoleProposal
+
+NAME_CHARACTERS_MAX: Final = 64
+NAMED_ROLES: Final = PERMISSIONS[Kind.IMAGE_BATCH]
+"""Roles whose proposals can carry a name."""
+
+_MARK, _END = "name: ", "; "
+_ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces and any of -.,&'()+/, with a letter, and no digits of a key"
+_PUNCTUATION: Final = frozenset(" -.,&'()+/")
+_KEY: Final = re.compile(r"(?=.*\d)[0-9a-fA-F]{8,}|[\W\d_]*")
+
+_SMALL: Final = str.maketrans(
+    "\u0430\u0435\u043e\u0440\u0441\u0443\u0445\u0456\u0458\u0455\u04bb\u0501\u051b\u051d\u03b1\u03bf\u03bd\u03c1\u03c5\u03ba\u03b9\u03c7\u03b3i10",
+    "aeopcyxljshdqwaovpukl" + "xyllo",
+)
+"""Small letters of Cyrillic and Greek, and digits, to the Latin letter that they look like."""
+_CAPITALS: Final = str.maketrans(
+    "\u0410\u0412\u0415\u041a\u041c\u041d\u041e\u0420\u0421\u0422\u0423\u0425\u0406\u0408\u0405\u0391\u0392\u0395\u0396\u0397\u0399\u039a\u039c\u039d\u039f\u03a1\u03a4\u03a5\u03a710",
+    "ABEKMHOPCTYXIJSABEZHIKMNOPTYXIO",
+)
+"""The same for capitals."""
+
+
+def with_name(name: str, note: str) -> str:
+    """Return the note of a proposal that gives a key a name; raises DecodeError for one that is not allowed."""
+    if not _is_allowed(name):
+        raise DecodeError("name", expected=_ALLOWED, got=repr(name))
+    return f"{_MARK}{name}" + (f"{_END}{note}" if note else "")
+
+
+def name_in(proposal: RoleProposal) -> str | None:
+    """Return the name that a proposal gives to its key, None when it gives none."""
+    if proposal.action is not RoleAction.GRANT or proposal.role not in NAMED_ROLES:
+        return None
+    if not proposal.note.startswith(_MARK):
+        return None
+    name = proposal.note.removeprefix(_MARK).partition(_END)[0]
+    return name if _is_allowed(name) else None
+
+
+def alike(name: str, others: Iterable[str]) -> str | None:
+    """Return the first of the other names that a reader could take for this one."""
+    shapes = _shapes(name)
+    return next((other for other in others if shapes & _shapes(other)), None)
+
+
+def _is_allowed(name: str) -> bool:
+    return (
+        0 < len(name) <= NAME_CHARACTERS_MAX
+        and name == unicodedata.normalize("NFKC", " ".join(name.split()))
+        and all(letter in _PUNCTUATION or unicodedata.category(letter)[0] in "LMN" for letter in name)
+        and _KEY.fullmatch(name) is None
+    )
+
+
+def _shapes(name: str) -> frozenset[str]:
+    """Return what is left of a name in small letters and in capitals, without accents, spaces and punctuation."""
+    plain = "".join(letter for letter in unicodedata.normalize("NFKD", name) if letter.isalnum())
+    small = plain.lower().translate(_SMALL).replace("rn", "m").replace("vv", "w")
+    return frozenset({small, plain.upper().translate(_CAPITALS)})

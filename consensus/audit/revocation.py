@@ -1,0 +1,160 @@
+"""How a registration stands today: what was withdrawn, whose key is disputed, and in which words that is told.
+
+Owns the reasons and how much each of them weighs. It reads a :class:`.story.Story`, so it speaks of verified evidence, or
+what a node has on its own chain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from enum import IntEnum, StrEnum
+from typing import Final, Protocol
+
+from ..kinds import StageType
+from .provenance import StageFact
+
+
+class Severity(IntEnum):
+    """How an answer is to be taken; the higher one counts."""
+
+    GOOD = 0
+    CAUTION = 1
+    BAD = 2
+
+    @property
+    def label(self) -> str:
+        """The name in answers and on pages, e.g. ``caution``."""
+        return self.name.lower()
+
+
+class Cause(StrEnum):
+    """What a reason is about."""
+
+    IMAGE_WITHDRAWN = "image-withdrawn"
+    BATCH_WITHDRAWN = "batch-withdrawn"
+    MODEL_WITHDRAWN = "model-withdrawn"
+    DATA_WITHDRAWN = "data-withdrawn"
+    STAGE_WITHDRAWN = "stage-withdrawn"
+    """Any other step of the pipeline, or a measurement."""
+    KEY_DISPUTED = "key-disputed"
+    UNVOUCHED = "unvouched"
+    """Nothing of one's own vouches for the chain."""
+    LAYER_FAILED = "layer-failed"
+    SEARCH_INCOMPLETE = "search-incomplete"
+    """Whoever was asked may not know all registrations."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Reason:
+    """Why an answer is what it is."""
+
+    cause: Cause
+    severity: Severity
+    text: str
+    """One line for a person."""
+    remedy: str = ""
+    """What to do about it, when something can be done."""
+
+
+PICTURE_WITHDRAWN: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
+"""Causes that are about the picture, whoever else registered it too."""
+
+_STAGES: Final = {
+    StageType.TRAINING: (Cause.MODEL_WITHDRAWN, "its model"),
+    StageType.DATASET: (Cause.DATA_WITHDRAWN, "its training data"),
+}
+
+
+class Told(Protocol):
+    """What is told against a registration; a `Story` has it all."""
+
+    @property
+    def author(self) -> bytes:
+        """Who signed it."""
+        ...
+
+    @property
+    def record_retractions(self) -> tuple[tuple[bytes, str], ...]:
+        """(author, reason) of withdrawals of the image."""
+        ...
+
+    @property
+    def batch_retractions(self) -> tuple[tuple[bytes, str], ...]:
+        """(author, reason) of withdrawals of the whole batch."""
+        ...
+
+    @property
+    def retracted_height(self) -> int:
+        """Height at which the whole batch was withdrawn, 0 when it stands."""
+        ...
+
+    @property
+    def stages(self) -> tuple[StageFact, ...]:
+        """The stages behind it."""
+        ...
+
+    @property
+    def disputed_since(self) -> int | None:
+        """Height from which the author's key is disputed, when the registration is not older."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Said:
+    """The same, as a node reads it from its own chain."""
+
+    author: bytes
+    record_retractions: tuple[tuple[bytes, str], ...] = ()
+    batch_retractions: tuple[tuple[bytes, str], ...] = ()
+    retracted_height: int = 0
+    stages: tuple[StageFact, ...] = ()
+    disputed_since: int | None = None
+
+
+def reasons_of(told: Told) -> tuple[Reason, ...]:
+    """Return what speaks against a registration, the picture's own reasons first."""
+    image = (
+        _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
+    )
+    whole = _whole(told, Cause.BATCH_WITHDRAWN, "its batch")
+    return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told))
+
+
+def reasons_of_statement(told: Told, stage_type: StageType | None) -> tuple[Reason, ...]:
+    """Return what speaks against a batch (None) or a stage itself, its own withdrawal first."""
+    cause = Cause.BATCH_WITHDRAWN
+    if stage_type is not None:
+        cause = _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, ""))[0]
+    return (*_whole(told, cause, "it"), *_stage_reasons(told.stages), *_disputed(told))
+
+
+def _whole(told: Told, cause: Cause, what: str) -> Iterator[Reason]:
+    for by in told.batch_retractions:
+        yield _withdrawn(cause, what, *by, told.author)
+    if told.retracted_height and not told.batch_retractions:
+        text = f"{what} was withdrawn at height {told.retracted_height}; the reason is not shown"
+        yield Reason(cause=cause, severity=Severity.BAD, text=text)
+
+
+def _stage_reasons(stages: Iterable[StageFact]) -> Iterator[Reason]:
+    for fact in stages:
+        other = (Cause.STAGE_WITHDRAWN, f"its {fact.stage.stage_type.label} stage")
+        cause, what = _STAGES.get(fact.stage.stage_type, other)
+        severity = Severity.CAUTION if cause is Cause.STAGE_WITHDRAWN else Severity.BAD
+        for by in fact.retractions:
+            yield _withdrawn(cause, what, *by, fact.author, severity=severity)
+
+
+def _disputed(told: Told) -> Iterator[Reason]:
+    if told.disputed_since is not None:
+        text = f"the key that signed it is disputed from height {told.disputed_since} on"
+        yield Reason(cause=Cause.KEY_DISPUTED, severity=Severity.BAD, text=text)
+
+
+def _withdrawn(
+    cause: Cause, what: str, author: bytes, reason: str, owner: bytes, *, severity: Severity = Severity.BAD
+) -> Reason:
+    who = "its author" if author == owner else f"administrator {author.hex()}"
+    text = f"{what} was withdrawn by {who}" + (f": {reason}" if reason else "")
+    return Reason(cause=cause, severity=severity, text=text)

@@ -1,0 +1,1 @@
+"""What the rules are built from: errors, encoding, hashes, signatures and Merkle trees."""

@@ -1,0 +1,1 @@
+"""Files and archives: their names, and the containers in which images are stored."""

@@ -1,0 +1,114 @@
+"""The door through which every command reads a zip archive.
+
+Owns opening, listing and unpacking, what counts as damage, and the limits on archives in archives. It reads from a
+stream that its caller has opened; which members are wanted is the caller's matter.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from io import SEEK_END
+from typing import IO, Final
+from zipfile import BadZipFile, ZipFile, ZipInfo
+
+from ...consensus.base.errors import ConsensusError
+from .file_names import member_paths
+
+ARCHIVE_SUFFIX: Final = ".zip"
+
+MAX_NESTING: Final = 3
+"""Archives in archives."""
+
+MAX_NESTED_BYTES: Final = 2**32
+NESTED_MEMORY_BYTES: Final = 2**26
+"""Of an archive in an archive that are kept in memory; a larger one goes through a file without a name."""
+
+END_RECORD_BYTES: Final = 22 + 65_535 + 20 + 56
+"""Last bytes of a zip archive in which its end record lies, with the longest comment and the 64-bit records."""
+
+UNPACK_ERRORS: tuple[type[Exception], ...] = (
+    *(BadZipFile, zlib.error, struct.error),
+    *(EOFError, OSError, ValueError, RuntimeError),
+)
+"""What the standard library raises for an archive that is damaged, encrypted or packed in an unknown way."""
+
+with suppress(ImportError):  # Python can be built without it
+    from lzma import LZMAError
+
+    UNPACK_ERRORS += (LZMAError,)
+
+
+class ArchiveUnreadable(ConsensusError):
+    """An archive or a member cannot be read; says what was expected and what came."""
+
+    def __init__(self, code: str, *, expected: str, got: str) -> None:
+        """Name the cause: ``archive-size`` or ``archive-damaged``."""
+        super().__init__(code, f"expected {expected}, got {got}")
+        self.expected = expected
+        self.got = got
+
+
+def is_archive_name(path: str) -> bool:
+    """Tell whether a file is called as a zip archive is."""
+    return path.lower().endswith(ARCHIVE_SUFFIX)
+
+
+def open_zip(file: IO[bytes], *, max_members: int) -> ZipFile:
+    """Open an archive; ArchiveUnreadable when it is none, or has more members than that."""
+    with _unpacking("a zip archive"):
+        file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
+        _check_count(count_members(file.read()), max_members)
+        archive = ZipFile(file)
+    # Packers that lack the 64-bit records let the number in the end record overflow.
+    _check_count(len(archive.infolist()), max_members)
+    return archive
+
+
+def list_members(archive: ZipFile) -> list[tuple[str, ZipInfo]]:
+    """Return each member with its path as people know it; that of a folder ends in `/`.
+
+    They ascend by the names that the standard library gives them: the digests of data sets and the records of batches
+    stand on that order.
+    """
+    members = archive.infolist()
+    return sorted(zip(member_paths(members), members, strict=True), key=lambda pair: pair[1].filename)
+
+
+@contextmanager
+def open_member(archive: ZipFile, member: ZipInfo) -> Iterator[IO[bytes]]:
+    """Unpack a member while it is read; ArchiveUnreadable when that fails."""
+    with _unpacking("a member that unpacks"), archive.open(member) as file:
+        yield file
+
+
+def count_members(end: bytes) -> int:
+    """Return how many members a zip archive says it has, from its last `END_RECORD_BYTES`; 0 when it is none.
+
+    It is read before the archive is opened, since opening lists every member.
+    """
+    at = end.rfind(b"PK\x05\x06")
+    if at < 0 or len(end) < at + 22:
+        return 0
+    (count,) = struct.unpack_from("<H", end, at + 10)
+    long = end.rfind(b"PK\x06\x06", 0, at) if count == 0xFFFF else -1
+    if long >= 0 and len(end) >= long + 40:
+        (count,) = struct.unpack_from("<Q", end, long + 32)
+    return int(count)
+
+
+def _check_count(count: int, max_members: int) -> None:
+    if count > max_members:
+        raise ArchiveUnreadable("archive-size", expected=f"at most {max_members} files", got=str(count))
+
+
+@contextmanager
+def _unpacking(expected: str) -> Iterator[None]:
+    try:
+        yield
+    except UNPACK_ERRORS as error:
+        raise ArchiveUnreadable(
+            "archive-damaged", expected=expected, got=str(error) or "damaged data"
+        ) from error

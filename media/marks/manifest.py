@@ -1,0 +1,109 @@
+"""What a manifest of ours says of a picture.
+
+Owns the words: how the picture was made, the registration that it belongs to, and its fingerprint, by which a manifest
+is found again after a program has removed it. A registration holds the hash of the finished file, so the manifest
+cannot name the batch or the block.
+
+Source: the manifests that c2pa-rs accepts; C2PA's list of soft binding algorithms.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ...consensus.base.hashing import sha256
+from ..pixels.image import Pixels, pixel_hash
+from ..pixels.perceptual import perceptual_hash
+from .source_field import TRAINED
+from .trustmark_code import TRUSTMARK, binding_of
+
+REGISTRATION: Final = "org.facechain.registration"
+FINGERPRINT: Final = "io.iscc.v0"
+"""The fingerprint's name in C2PA's list of soft bindings. Readers refuse a manifest with one that is not in it."""
+FINGERPRINT_BITS: Final = 256
+FINGERPRINT_SIDE: Final = 32
+EARLIER: Final = "earlier"
+UNMARKED: Final = "unmarked_file"
+WATERMARK: Final = "watermark"
+TRUSTMARKED: Final = "trustmark"
+"""What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """Where pictures come from, as far as their provider says it."""
+
+    network: bytes | None = None
+    author: bytes | None = None
+    """Public key that registers them."""
+    generator: bytes | None = None
+    """SHA-256 of the model's file."""
+
+
+def describe_registration(
+    data: bytes, pixels: Pixels, origin: Origin, hidden: Mapping[str, bytes]
+) -> dict[str, str]:
+    """Return what leads from a picture to its registration, all in hex; `pixels` are those that will be registered.
+
+    `hidden`: what a watermark in them says, as `WATERMARK` or `TRUSTMARKED`.
+    """
+    told = {
+        "network": origin.network,
+        "author": origin.author,
+        "generator": origin.generator,
+        "pixel_hash": pixel_hash(pixels),
+        "look": perceptual_hash(pixels),
+        **hidden,
+        UNMARKED: sha256(data),
+    }
+    return {name: value.hex() for name, value in told.items() if value is not None}
+
+
+def define_manifest(pixels: Pixels, registration: dict[str, str], *, has_earlier: bool) -> dict[str, Any]:
+    """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`."""
+    from ... import __version__
+
+    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": TRAINED}]
+    if has_earlier:  # somebody else told of its making; this one adds to the words, not to the picture
+        actions = [
+            {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
+            {"action": "c2pa.edited.metadata", "digitalSourceType": TRAINED},
+        ]
+    if WATERMARK in registration:  # unbound: its algorithm is not in C2PA's list
+        actions.append({"action": "c2pa.watermarked.unbound"})
+    if TRUSTMARKED in registration:
+        actions.append({"action": "c2pa.watermarked.bound"})
+    assertions = [
+        ("c2pa.actions.v2", {"actions": actions}),
+        (REGISTRATION, registration),
+        *(("c2pa.soft-binding", binding) for binding in _bindings(pixels, registration)),
+    ]
+    return {
+        "claim_generator_info": [{"name": "facechain", "version": __version__}],
+        "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
+    }
+
+
+def _bindings(pixels: Pixels, registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+    """Yield the soft bindings; C2PA's library writes no bytes, and reads text as their values."""
+    values = {FINGERPRINT: base64.b64encode(fingerprint(pixels)).decode()}
+    if TRUSTMARKED in registration:
+        values[TRUSTMARK] = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
+    for algorithm, value in values.items():
+        yield {"alg": algorithm, "blocks": [{"scope": {}, "value": value}]}
+
+
+def fingerprint(pixels: Pixels) -> bytes:
+    """Return the Image-Code of a picture: two bytes of header and 256 bits."""
+    import iscc_lib
+    from PIL import Image, ImageChops
+
+    picture = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
+    plain = Image.new("RGB", picture.size, picture.getpixel((0, 0)))
+    without_border = picture.crop(ImageChops.difference(picture, plain).getbbox())
+    grey = without_border.convert("L").resize((FINGERPRINT_SIDE,) * 2, Image.Resampling.BICUBIC)
+    code = iscc_lib.gen_image_code_v0(grey.tobytes(), FINGERPRINT_BITS)["iscc"].removeprefix("ISCC:")
+    return base64.b32decode(code + "=" * (-len(code) % 8))

@@ -1,0 +1,162 @@
+"""Sets and reads TrustMarks, Adobe's watermarks, with Adobe's package and its trained models.
+
+Owns where the models lie and that they are the published ones. The package fetches a model that is missing or another one;
+here it gets no chance to, since nothing is fetched unless somebody asks for it.
+
+Source: the package `trustmark` 0.9.2.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import shlex
+import sys
+from collections.abc import Mapping
+from contextlib import redirect_stdout
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final
+
+from PIL import Image
+
+from ..errors import MarkError, MissingPackageError
+from ..pixels.image import Pixels
+from .manifest import TRUSTMARKED
+from .trustmark_code import code_in, payload_of
+
+VARIANT: Final = "P"
+"""The one that is seen least, and that Adobe's own programs read."""
+
+MODELS: Final = tuple(
+    name.format(VARIANT) for name in ("trustmark_{}.yaml", "encoder_{}.ckpt", "decoder_{}.ckpt")
+)
+
+LEAST_SIDE: Final = 150
+"""Pixels, by what the package's authors say."""
+
+STRENGTHS: Final = (1.0, 1.5)
+"""The second is taken where nothing can be read of the first."""
+
+
+class TrustMarks:
+    """A kind of watermark: see `watermarking.Watermarks`. `open_trustmarks` makes it."""
+
+    field: Final = TRUSTMARKED
+
+    def __init__(self, model: Any) -> None:
+        self._model = model
+
+    def check_size(self, width: int, height: int) -> None:
+        """Refuse pictures that are too small."""
+        if min(width, height) < LEAST_SIDE:
+            raise MarkError(
+                "a picture that cannot carry a TrustMark",
+                expected=f"at least {LEAST_SIDE} pixels a side",
+                got=f"{width} x {height}",
+                hint="mark it without a watermark",
+            )
+
+    def embed(self, pixels: Pixels, code: bytes) -> Pixels:
+        """Return a picture with 8 bytes in it."""
+        self.check_size(pixels.width, pixels.height)
+        earlier = self.read(pixels)
+        if earlier is not None:
+            raise MarkError(
+                "a picture that has a TrustMark",
+                expected="none, since two spoil each other",
+                got=earlier.hex(),
+                hint="mark it without another one",
+            )
+        picture = _picture_of(pixels)
+        for strength in STRENGTHS:
+            made = self._model.encode(picture, payload_of(code), MODE="binary", WM_STRENGTH=strength)
+            marked = Pixels(
+                width=pixels.width, height=pixels.height, rgb=made.tobytes(), media_type=pixels.media_type
+            )
+            if self.read(marked) == code:
+                return marked
+        raise MarkError(
+            "a picture that cannot carry a TrustMark",
+            expected="one in which it can be read",
+            got="one in which it is lost",
+            hint="mark it without a watermark",
+        )
+
+    def read(self, pixels: Pixels) -> bytes | None:
+        """Return the 8 bytes in a picture; None when it has no TrustMark, or that of somebody else."""
+        payload, is_found, _ = self._model.decode(_picture_of(pixels), MODE="binary")
+        return code_in(payload) if is_found else None
+
+
+def open_trustmarks(folder: Path | None = None) -> TrustMarks:
+    """Load the models of a folder; None stands for that in which the package keeps those that it fetched.
+
+    Raises:
+        MissingPackageError: the package is not installed.
+        MarkError: a model is missing, or is not the published one.
+    """
+    package = find_spec("trustmark")
+    if package is None or package.origin is None:
+        raise MissingPackageError(
+            "Adobe's package trustmark is not installed", hint="pip install 'facechain-node[trustmark]'"
+        )
+    models = folder or Path(package.origin).parent / "models"
+    _check_present(models)  # before torch is loaded, which takes seconds
+    try:
+        with redirect_stdout(sys.stderr):  # it tells how long models were trained
+            return TrustMarks(_load(models))
+    except MarkError:
+        raise
+    except Exception as error:  # what it raises is its own affair
+        raise MarkError(
+            "Adobe's package trustmark does not load", got=f"{type(error).__name__}: {error}"
+        ) from error
+
+
+def _load(folder: Path) -> Any:
+    from trustmark import trustmark as package
+
+    _check_published(folder, package.MODEL_CHECKSUMS)
+
+    class Offline(package.TrustMark):  # type: ignore[misc]
+        """The package's, with the models of our folder."""
+
+        def load_model(self, config_path: str, weight_path: str, *others: Any, **options: Any) -> Any:
+            places = (str(folder / Path(path).name) for path in (config_path, weight_path))
+            return super().load_model(*places, *others, **options)
+
+        def check_and_download(self, filename: str) -> None:
+            """Leave it: all were checked."""
+
+    encoding = package.TrustMark.Encoding.BCH_4
+    return Offline(verbose=False, model_type=VARIANT, encoding_type=encoding, loadRemover=False)
+
+
+def _check_present(folder: Path) -> None:
+    missing = [name for name in MODELS if not (folder / name).is_file()]
+    if missing:
+        raise _models_error(folder, f"no {', '.join(missing)}" if len(missing) < len(MODELS) else "none")
+
+
+def _check_published(folder: Path, sums: Mapping[str, str]) -> None:
+    """Compare models with the sums that the package has of them: they name the code that is run."""
+    for name in MODELS:
+        with (folder / name).open("rb") as file:
+            found = hashlib.file_digest(file, lambda: hashlib.md5(usedforsecurity=False)).hexdigest()
+        if found != sums[name]:
+            raise _models_error(folder, f"a {name} that Adobe did not publish")
+
+
+def _models_error(folder: Path, got: str) -> MarkError:
+    fetch = f"from trustmark import TrustMark; TrustMark(model_type='{VARIANT}', loadRemover=False)"
+    return MarkError(
+        "Adobe's models for TrustMarks are not at hand, and nothing is downloaded unasked",
+        expected=f"{', '.join(MODELS)} in {folder}",
+        got=got,
+        hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
+        f'{shlex.quote(sys.executable)} -c "{fetch}"',
+    )
+
+
+def _picture_of(pixels: Pixels) -> Image.Image:
+    return Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)

@@ -1,0 +1,1 @@
+"""Decoding images, and the pixel hash and perceptual hash that identify them."""

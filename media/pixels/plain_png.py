@@ -1,0 +1,149 @@
+"""Small PNGs as most programs write them, decoded many at once in arrays.
+
+A decoder's cost for a small picture is its start, not its pixels. Here one pass over arrays undoes the filters of all
+pictures of one size together. Owns no rule: what is not of the plainest kind, or is damaged in whatever way, is left to
+`image.decode_image`, which alone decides what can be registered. Of the others both find the same pixels.
+
+Source: Portable Network Graphics (PNG) Specification, third edition, sections 9 and 11.2.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+SIDE_PIXELS_MAX: Final = 64
+"""Longest side; larger pictures are decoded as fast one by one."""
+
+_START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
+_KIND: Final = b"\x08\x02\x00\x00\x00"
+"""8 bits a sample, RGB, and the only compression, filtering and order of rows that are plain."""
+_END: Final = b"\x00\x00\x00\x00IEND\xaeB`\x82"
+_DATA_AT: Final = 41
+"""Where the pixels start: after signature, IHDR chunk, and the length and name of the only IDAT chunk."""
+_SHORTEST: Final = _DATA_AT + 4 + len(_END)
+
+_SUB, _UP, _AVERAGE, _PAETH = 1, 2, 3, 4
+
+
+def decode_alike(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArray[np.uint8]]]:
+    """Decode the plain ones among PNG files; yield those of one size together.
+
+    Yields their positions in `files`, and their pixels, of shape (pictures, height, width, 3).
+    """
+    import numpy as np
+
+    found: dict[tuple[int, int], dict[int, bytes]] = {}
+    for position, data in enumerate(files):
+        plain = _filtered(data)
+        if plain is not None:
+            width, height, rows = plain
+            found.setdefault((width, height), {})[position] = rows
+    for (width, height), pictures in found.items():
+        rows = b"".join(pictures.values())
+        shape = (len(pictures), height, 1 + 3 * width)
+        yield list(pictures), _unfilter(np.frombuffer(rows, dtype=np.uint8).reshape(shape))
+
+
+def may_be_plain(data: bytes) -> bool:
+    """Tell whether a file begins as a small plain PNG does."""
+    return data.startswith(_START) and max(struct.unpack_from(">II", data.ljust(24), 16)) <= SIDE_PIXELS_MAX
+
+
+def is_plain(data: bytes) -> bool:
+    """Tell whether a file is a whole PNG of the plainest kind, which can be registered without a look by a decoder."""
+    return _filtered(data) is not None
+
+
+def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
+    """Return width, height and the filtered rows of a plain PNG, None of every other file."""
+    if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _KIND or not data.endswith(_END):
+        return None
+    width, height = struct.unpack_from(">II", data, 16)
+    header_sum, size, name = struct.unpack_from(">II4s", data, 29)
+    end = _DATA_AT + size
+    if not (1 <= width <= SIDE_PIXELS_MAX and 1 <= height <= SIDE_PIXELS_MAX):
+        return None
+    if name != b"IDAT" or end + 4 + len(_END) != len(data):
+        return None
+    if header_sum != zlib.crc32(data[12:29]) or data[end : end + 4] != _sum_of(data[37:end]):
+        return None
+    expected = height * (1 + 3 * width)
+    inflating = zlib.decompressobj()
+    try:
+        rows = inflating.decompress(data[_DATA_AT:end], expected + 1)
+    except zlib.error:
+        return None
+    if len(rows) != expected or not inflating.eof or inflating.unused_data:
+        return None
+    return (width, height, rows) if max(rows[:: 1 + 3 * width]) <= _PAETH else None
+
+
+def _sum_of(chunk: bytes) -> bytes:
+    return zlib.crc32(chunk).to_bytes(4, "big")
+
+
+def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Undo the filters of rows of shape (pictures, height, 1 + 3 * width).
+
+    A sample is predicted from those to its left, above it and above its left, so all samples on one diagonal of all
+    pictures are found in one step. `slant[2 + x + y, 1 + y]` holds the pixels of column x and row y; zeros around them
+    are what the specification predicts from outside a picture.
+    """
+    import numpy as np
+
+    count, height, row_bytes = filtered.shape
+    width = row_bytes // 3
+    slant = np.zeros((width + height + 1, height + 1, 3 * count), dtype=np.uint8)
+    along, down, _ = slant.strides
+    placed = np.lib.stride_tricks.as_strided(
+        slant[2:, 1:], (width, height, 3, count), (along, along + down, count, 1)
+    )
+    placed[...] = filtered[:, :, 1:].reshape(count, height, width, 3).transpose(2, 1, 3, 0)
+    kinds = np.tile(filtered[:, :, 0].T, 3)
+    uses_corner = _mask(kinds == _PAETH)
+    uses_left, uses_up = uses_corner | _mask(kinds == _SUB), uses_corner | _mask(kinds == _UP)
+    averages = _mask(kinds == _AVERAGE) if (kinds == _AVERAGE).any() else None
+    for diagonal in range(width + height - 1):
+        first, end = max(0, diagonal - width + 1), min(height, diagonal + 1)
+        samples = slant[diagonal + 2, first + 1 : end + 1]
+        left, up = slant[diagonal + 1, first + 1 : end + 1], slant[diagonal + 1, first:end]
+        corner = slant[diagonal, first:end]
+        rows = slice(first, end)
+        # Without the samples that a simpler filter does not look at, Paeth's predicts what that filter does.
+        samples += _paeth(left & uses_left[rows], up & uses_up[rows], corner & uses_corner[rows])
+        if averages is not None:
+            samples += ((left & up) + ((left ^ up) >> 1)) & averages[rows]
+    # In two steps, since one would read the memory in the worst of all orders.
+    samples = np.ascontiguousarray(placed.transpose(1, 0, 2, 3)).reshape(-1, count)
+    return np.ascontiguousarray(samples.T).reshape(count, height, width, 3)
+
+
+def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.uint8]) -> NDArray[np.uint8]:
+    """Return which of three neighbours is nearest to left + up - corner.
+
+    With the corner brought between the others, that sum is as far from the lower one as the corner is from the higher
+    one, and the other way round: so 8 bits are enough. Choosing by masks takes a tenth of the time of `numpy.where`.
+    """
+    import numpy as np
+
+    low, high = np.minimum(left, up), np.maximum(left, up)
+    corner = np.minimum(np.maximum(corner, low), high)
+    to_low, to_high = high - corner, corner - low
+    side = low ^ ((low ^ high) & _mask(to_high <= to_low))
+    near, far = np.minimum(to_low, to_high), np.maximum(to_low, to_high)
+    nearest: NDArray[np.uint8] = side ^ ((side ^ corner) & _mask(near > far - near))
+    return nearest
+
+
+def _mask(chosen: NDArray[np.bool]) -> NDArray[np.uint8]:
+    """Return 255 where something is chosen, 0 elsewhere."""
+    import numpy as np
+
+    return -chosen.view(np.uint8)

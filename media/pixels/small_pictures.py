@@ -1,0 +1,19 @@
+"""Small plain PNG files, decoded and hashed together: one by one, most of the time goes into a decoder's start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from .image import Pixels
+from .perceptual import perceptual_hashes
+from .picture import PNG
+from .plain_png import decode_alike
+
+
+def read_together(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:
+    """Yield position, pixels and perceptual hash of those that are small and plain."""
+    for positions, pictures in decode_alike(files):
+        height, width = pictures.shape[1:3]
+        for position, samples, look in zip(positions, pictures, perceptual_hashes(pictures), strict=True):
+            pixels = Pixels(width=width, height=height, rgb=samples.tobytes(), media_type=PNG.media_type)
+            yield position, pixels, look

@@ -1,0 +1,200 @@
+"""Sets a watermark: 8 bytes in the pixels of a picture, which are hard to see, and which everybody can read.
+
+Owns how strong it is, and which pictures can carry one. What it is made of, and how it is read, is for
+`media.watermark`. The same picture and bytes give the same pixels, up to the rounding of another machine.
+"""
+
+from __future__ import annotations
+
+import io
+import math
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image, ImageChops
+
+from ..errors import MarkError
+from ..pixels.image import Pixels
+from .code_word import encode, nearest_words, word_of
+from .detail import Light, fold, grey_of, level, working_copy
+from .reading import read_upright, read_whole, usual_sizes
+from .waves import (
+    SMALL_SIDE,
+    SMALL_TILE,
+    TILE,
+    WAVES,
+    Carriers,
+    carriers_of,
+    signs_of,
+)
+
+LEAST_SIDE: Final = 256
+"""Pixels. Shorter sides have too few details to hide a watermark that survives anything."""
+
+MOST_STRETCHED: Final = 8
+"""Longer side over shorter side: beyond it, the pattern does not fit into the shorter one."""
+
+STRENGTHS: Final = ((46.0, 0.0095), (42.0, 0.015))
+"""Least peak signal-to-noise ratio in dB, and greatest loss of structural similarity. The second ones are taken where the
+first would not outlast a copy. At 39 dB, smooth skin looks mottled."""
+SMALL_STRENGTH: Final = (42.0, 0.022)
+"""The same for small pictures, which always need it."""
+
+TRIAL_QUALITY: Final = 30
+"""Of the JPEG copy that shows whether a watermark is strong enough."""
+TRIAL_ERRORS: Final = 0.25
+"""Share of wrong signs there; the code corrects about 0.3."""
+
+STRONGEST: Final = 30.0
+"""Detail beyond it hides no more."""
+SIMILARITY_FLOOR: Final = 58.5
+"""Constant of the structural similarity: (0.03 * 255)^2."""
+
+MARGIN: Final = 0.1
+"""Cut off each side in the second view of a picture: what hides a watermark there is told from the whole."""
+LONGEST_PUSH: Final = 3.0
+"""By how many times the aimed size a wave is moved at most. Those that are further off are left to the code."""
+
+Numbers = NDArray[np.float32]
+
+
+def embed(pixels: Pixels, code: bytes) -> Pixels:
+    """Return a picture with 8 bytes in it.
+
+    Raises:
+        MarkError: it is too small or too long, has a watermark, or its texture is so dense that none can be read.
+    """
+    check_size(pixels.width, pixels.height)
+    canvas = _Canvas.of(pixels, code)
+    for ratio, loss in (SMALL_STRENGTH,) if canvas.tile == SMALL_TILE else STRENGTHS:
+        mark = canvas.mark(ratio, loss)
+        if canvas.errors(mark) <= TRIAL_ERRORS:
+            break
+    marked = _add(pixels, mark)
+    found = read_whole(marked)
+    if found is None or found.code != code:
+        raise MarkError(
+            "a picture that cannot carry a watermark",
+            expected="one in which a watermark can be read",
+            got="a texture, or edges, in which it is lost",
+            hint="mark it without a watermark",
+        )
+    return marked
+
+
+def check_size(width: int, height: int) -> None:
+    """Refuse pictures that are too small, or too long, for a watermark (MarkError)."""
+    if min(width, height) < LEAST_SIDE or max(width, height) > MOST_STRETCHED * min(width, height):
+        raise MarkError(
+            "a picture that cannot carry a watermark",
+            expected=f"at least {LEAST_SIDE} pixels a side, and at most {MOST_STRETCHED} times as long as wide",
+            got=f"{width} x {height}",
+            hint="mark it without a watermark",
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Canvas:
+    """What a picture offers to a watermark, and what the watermark wants of it.
+
+    Carriers are rows of numbers: real and imaginary parts in turn.
+    """
+
+    size: tuple[int, int]
+    light: Light
+    strength: Light
+    tile: int
+    views: Numbers
+    """The carriers of the whole picture, and without its margin."""
+    signs: Numbers
+    """Those of the carriers of the code word to which the picture is nearest, of all that carry the 8 bytes."""
+
+    @classmethod
+    def of(cls, pixels: Pixels, code: bytes) -> _Canvas:
+        """Look at a picture, and choose the code word; MarkError when it has a watermark."""
+        light = working_copy(grey_of(pixels))
+        detail, strength = level(light)
+        earlier = read_upright(detail)
+        if earlier is not None:
+            raise MarkError(
+                "a picture that has a watermark",
+                expected="none, since two spoil each other",
+                got=earlier.code.hex(),
+                hint="mark it without another one",
+            )
+        tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
+        views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])
+        standing = views.mean(axis=0)
+        word = nearest_words(signs_of(standing / usual_sizes(standing))[None], word_of(code))[0]
+        return cls(
+            size=(pixels.width, pixels.height),
+            light=light,
+            strength=strength,
+            tile=tile,
+            views=views.view(np.float32),
+            signs=np.sign(carriers_of(encode(word)).view(np.float32)),
+        )
+
+    def mark(self, ratio: float, loss: float) -> Light:
+        """Return what is added to the working copy: as strong as both limits allow, most of it where it is hidden."""
+        veil = np.sqrt(np.minimum(self.strength, STRONGEST))
+        seen = float(np.mean(veil**2)) / (255**2 / 10 ** (ratio / 10))
+        unlike = float(np.mean(veil**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
+        gain = float(np.mean(veil / self.strength)) / 2
+        pushes = _pushes(self.views * self.signs / gain, power=2 / max(seen, unlike))
+        spectrum = np.zeros((self.tile, self.tile), np.complex64)
+        spectrum[WAVES[:, 0], WAVES[:, 1]] = (pushes * self.signs).view(np.complex64)
+        pattern = np.fft.ifft2(spectrum).real * self.tile**2
+        height, width = self.light.shape
+        tiled = np.tile(pattern, (-(-height // self.tile), -(-width // self.tile)))
+        return (veil * tiled[:height, :width]).astype(np.float32, copy=False)
+
+    def errors(self, mark: Light) -> float:
+        """Return the share of signs that would be wrong in a JPEG copy of the marked picture."""
+        picture = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
+        before = picture.size
+        if self.size[0] < before[0]:
+            picture = picture.resize(self.size, Image.Resampling.BICUBIC)
+        file = io.BytesIO()
+        picture.save(file, "JPEG", quality=TRIAL_QUALITY)
+        copy = np.asarray(Image.open(file).resize(before, Image.Resampling.BICUBIC), np.float32)
+        carriers = fold(level(copy)[0], self.tile).view(np.float32)
+        return float(np.mean(carriers * self.signs <= 0))
+
+
+def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
+    """Return the carriers to a sample, without a margin at each side."""
+    height, width = detail.shape
+    down, across = round(height * margin), round(width * margin)
+    inner = np.zeros_like(detail)
+    inner[down : height - down, across : width - across] = detail[
+        down : height - down, across : width - across
+    ]
+    return fold(inner, tile) / np.float32((height - 2 * down) * (width - 2 * across))
+
+
+def _pushes(standing: Numbers, *, power: float) -> Numbers:
+    """Return how far to move each carrier, so that they stand as high as that much power can bring them.
+
+    `standing`: where they are in each view, upwards being the wanted direction.
+    """
+    low, high = 0.0, math.sqrt(power) + float(np.abs(standing).max())
+    for _ in range(20):
+        aim = (low + high) / 2
+        pushes: Numbers = (aim - standing).clip(0, LONGEST_PUSH * aim).mean(axis=0)
+        low, high = (aim, high) if float((pushes**2).sum()) < power else (low, aim)
+    return pushes
+
+
+def _add(pixels: Pixels, mark: Light) -> Pixels:
+    """Return a picture with the mark, which is resized to it, in its light; colours stay."""
+    size = (pixels.width, pixels.height)
+    around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
+    change = around_grey.resize(size, Image.Resampling.BICUBIC)
+    picture = Image.frombytes("RGB", size, pixels.rgb)
+    marked = ImageChops.add(picture, Image.merge("RGB", (change,) * 3), 1, -128)
+    return Pixels(
+        width=pixels.width, height=pixels.height, rgb=marked.tobytes(), media_type=pixels.media_type
+    )

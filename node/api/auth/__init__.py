@@ -1,0 +1,1 @@
+"""API tokens, and which of them may call which route."""

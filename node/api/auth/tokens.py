@@ -1,0 +1,161 @@
+"""Further tokens for the API, each with a name and a scope: one for each program, so that one can be taken back.
+
+Owns the folder `tokens/` of a data directory: a file for each, with the hash of the token and not the token. The node sees
+at the next request what was added or removed. A token may sign with a ledger key, which only the token opens.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+import secrets
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+from typing import Any, Final
+
+from ....consensus.base.hashing import sha256
+from ....consensus.base.signing import LedgerKey
+from ...keys.private_files import TooOpen, create_private_file, make_private_directory, read_private_file
+from .signers import SealedSigner
+from .token import TOKEN_BYTES, TOKEN_FILE_BYTES_MAX, TokenFileError, given_token
+
+_log = logging.getLogger(__name__)
+
+NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+SUFFIX: Final = ".json"
+FORMAT: Final = "facechain-token-1"
+
+
+class Scope(StrEnum):
+    """What a token opens."""
+
+    READ = "read"
+    """Reads, where the operator wants a token for them."""
+    SUBMIT = "submit"
+    """Reads and writes, as the token in `api-token`."""
+    ADMIN = "admin"
+    """The operator's routes alone, as the token in `admin-token`, and from the same addresses."""
+
+
+_OPENS: Final = {
+    Scope.READ: {Scope.READ, Scope.SUBMIT},
+    Scope.SUBMIT: {Scope.SUBMIT},
+    Scope.ADMIN: {Scope.ADMIN},
+}
+"""By what a request needs: the scopes that will do."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NamedToken:
+    """A token as it is kept."""
+
+    name: str
+    scope: Scope
+    digest: bytes
+    """SHA-256 of the token, which is random: nobody finds it by trying."""
+    signer: SealedSigner | None = None
+    """The ledger key under which the holder's pictures are registered."""
+
+
+class Tokens:
+    """The named tokens of a data directory; none without a folder."""
+
+    def __init__(self, folder: Path | None = None) -> None:
+        """Look at `folder`, which need not exist yet."""
+        self._folder = folder
+        self._seen_ns = 0
+        self._known: dict[bytes, NamedToken] = {}
+
+    def open(self, authorization: str, needed: Scope) -> bool:
+        """Tell whether an Authorization header holds a token that will do."""
+        given = given_token(authorization)
+        found = None if given is None else self._find(given)
+        return found is not None and found.scope in _OPENS[needed]
+
+    def signer(self, authorization: str) -> LedgerKey | None:
+        """Return the key that the token in an Authorization header signs with, None when it has none."""
+        given = given_token(authorization)
+        found = None if given is None else self._find(given)
+        if given is None or found is None or found.signer is None:
+            return None
+        try:
+            return found.signer.open(given)
+        except ValueError as error:
+            _log.warning("token %s signs nothing: %s", found.name, error)
+            return None
+
+    def _find(self, given: bytes) -> NamedToken | None:
+        if self._folder is None:
+            return None
+        try:
+            changed_ns = self._folder.stat().st_mtime_ns
+        except FileNotFoundError:
+            return None
+        if changed_ns != self._seen_ns:
+            self._known = {found.digest: found for found in self._readable()}
+            self._seen_ns = changed_ns
+        return self._known.get(sha256(given))
+
+    def all(self) -> list[NamedToken]:
+        """Return all tokens by name; raises TokenFileError or TooOpen."""
+        return [_read(path) for path in self._files()]
+
+    def _files(self) -> list[Path]:
+        return [] if self._folder is None else sorted(self._folder.glob(f"*{SUFFIX}"))
+
+    def _readable(self) -> Iterator[NamedToken]:
+        """Yield the tokens. One whose file is damaged or open to others opens nothing."""
+        for path in self._files():
+            try:
+                yield _read(path)
+            except (TokenFileError, TooOpen, OSError) as error:
+                _log.warning("a token is not taken: %s", error)
+
+    def add(self, name: str, scope: Scope, key: LedgerKey | None = None) -> str:
+        """Make a token and return it: nobody can read it later. FileExistsError when the name is taken.
+
+        `key`: signs for whoever has the token.
+        """
+        token = secrets.token_hex(TOKEN_BYTES)
+        path = self._path(name)
+        make_private_directory(path.parent)
+        content: dict[str, Any] = {
+            "format": FORMAT,
+            "scope": scope.value,
+            "sha256": sha256(token.encode()).hex(),
+        }
+        if key is not None:
+            signer = SealedSigner.seal(key, token.encode())
+            content["signer"] = {"public": signer.public.hex(), "box": signer.box.hex()}
+        create_private_file(path, json.dumps(content).encode() + b"\n")
+        return token
+
+    def drop(self, name: str) -> None:
+        """Take a token back; FileNotFoundError when there is none of that name."""
+        self._path(name).unlink()
+
+    def _path(self, name: str) -> Path:
+        if self._folder is None or not NAME.fullmatch(name):
+            raise TokenFileError(f"name of a token: expected letters, digits, '-', '_' and '.', got {name!r}")
+        return self._folder / f"{name}{SUFFIX}"
+
+
+def _read(path: Path) -> NamedToken:
+    try:
+        content = json.loads(read_private_file(path, max_bytes=TOKEN_FILE_BYTES_MAX))
+        if content["format"] != FORMAT:
+            raise ValueError(content["format"])
+        digest = bytes.fromhex(content["sha256"])
+        signer = None
+        if "signer" in content:
+            public, box = (bytes.fromhex(content["signer"][name]) for name in ("public", "box"))
+            signer = SealedSigner(public=public, box=box)
+        name, scope = path.name.removesuffix(SUFFIX), Scope(content["scope"])
+        return NamedToken(name=name, scope=scope, digest=digest, signer=signer)
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise TokenFileError(
+            f"{path}: expected a token as 'facechain node token new' writes it, got {error!r}; remove the file"
+        ) from error

@@ -1,0 +1,66 @@
+"""How much of the chain this node has, for answers about images that it does not find.
+
+Owns what the node says of itself there. What it means for the answer is the judgement of `consensus.audit.search`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from ....consensus.audit.judgement import Judgement, Own, judge
+from ....consensus.audit.proofs import Subject
+from ....consensus.audit.search import Search
+from .port import NodePort
+from .problems import ApiProblem
+from .snapshot import Snapshot
+
+THIS_NODE: Final = "this node"
+
+
+def search_of(node: NodePort) -> Search:
+    """Return where an image is looked for now; call on the event loop's thread."""
+    chain, clock = node.chain, node.clock_trouble()
+    return Search(
+        asked=THIS_NODE,
+        network_name=chain.genesis.name,
+        network_id=chain.network_id,
+        height=chain.tree.tip.height,
+        time_ms=chain.tree.tip.time_ms,
+        now_ms=node.now_ms(),
+        peers=len(node.peers()),
+        syncing=node.status().syncing,
+        pruned_below=chain.pruned_below,
+        clock_trouble="" if clock is None else clock.reason,
+    )
+
+
+def search_in(snapshot: Snapshot, search: Search | None) -> Search | None:
+    """Return the search as of the moment of a snapshot."""
+    return (
+        None
+        if search is None
+        else replace(search, height=snapshot.height, time_ms=snapshot.tip.header.time_ms)
+    )
+
+
+def judge_missing(snapshot: Snapshot, search: Search | None) -> Judgement:
+    """Judge an image that the chain does not have: not found, or nothing that this node can tell."""
+    return judge((), Subject(), Own(), search=search_in(snapshot, search))
+
+
+def not_registered(snapshot: Snapshot, digest: bytes, search: Search | None) -> ApiProblem:
+    """Return the answer about a hash that the chain does not have."""
+    found = judge_missing(snapshot, search)
+    return ApiProblem(
+        404,
+        "not-registered",
+        found.headline,
+        expected="the hash of a registered image",
+        got=digest.hex(),
+        more={
+            "result": found.result.value,
+            "reasons": [reason.text for reason in found.reasons],
+            "searched": None if found.search is None else found.search.facts(),
+        },
+    )

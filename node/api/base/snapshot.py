@@ -1,0 +1,194 @@
+"""One moment of the chain for one answer, read away from the event loop.
+
+Owns the executor of the API's reads and the `Snapshot` that every view is computed from. Nothing here holds a
+read open across an `await`: a whole view is computed in one executor call.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TypeVar, cast
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.block import SealedHeader
+from ....consensus.params import Genesis
+from ....consensus.state import StateView
+from ...blocks.commitments import Commitments
+from ...blocks.damage import RowDamaged
+from ...blocks.index import ChainReader
+from ...chain.state import ChainState
+from ...proofs.open_batches import OpenBatches
+from .grouped_reads import GroupedReads
+from .limits import BLOCK_COUNTS_KEPT, READER_THREADS
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BlockCounts:
+    """What a body holds, in numbers."""
+
+    statements: int
+    images: int
+    size_bytes: int
+
+
+class CountsCache:
+    """Counts by block hash. A block never changes, so what is here is true; the oldest entries go first."""
+
+    def __init__(self) -> None:
+        self._counts: dict[bytes, BlockCounts] = {}
+
+    def get(self, chain: ChainReader, block_hash: bytes) -> BlockCounts | None:
+        """Return a block's counts; None when its body is not here."""
+        known = self._counts.get(block_hash)
+        if known is not None:
+            return known
+        body = chain.body(block_hash)
+        if body is None:
+            return None
+        batches = [item.header.batch for item in body.statements if item.header.batch is not None]
+        counts = BlockCounts(
+            statements=len(body.statements),
+            images=sum(batch.record_count for batch in batches),
+            size_bytes=body.byte_count(),
+        )
+        self._counts[block_hash] = counts
+        if len(self._counts) > BLOCK_COUNTS_KEPT:
+            self._counts.pop(next(iter(self._counts.copy())), None)
+        return counts
+
+
+class TakesTime(Exception):
+    """A quick look does not answer this question."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """The active chain and the state after its tip, as of one moment."""
+
+    chain: ChainReader
+    state: StateView
+    genesis: Genesis
+    tip: SealedHeader
+    counts: CountsCache
+    batches: OpenBatches = field(default_factory=OpenBatches)
+    commitments: Commitments = field(default_factory=Commitments)
+    is_quick: bool = False
+    """Others wait for this answer: what takes more than a few rows is left for later."""
+
+    def take_time(self) -> None:
+        """Go on only if nobody waits for it; raises TakesTime."""
+        if self.is_quick:
+            raise TakesTime
+
+    @property
+    def height(self) -> int:
+        """Height of the tip."""
+        return self.tip.height
+
+    @property
+    def quorum(self) -> int:
+        """How many administrators decide in the next block."""
+        return self.state.quorum() or self.genesis.params.quorum
+
+    def confirmations(self, height: int) -> int:
+        """Blocks from `height` to the tip, both counted."""
+        return self.tip.height - height + 1
+
+    def header_at(self, height: int) -> SealedHeader:
+        """Return the active header at a height that is on the chain.
+
+        Raises:
+            RowDamaged: it is not there.
+        """
+        block_hash = self.chain.block_hash(height)
+        sealed = None if block_hash is None else self.chain.sealed_header(block_hash)
+        if sealed is None:
+            raise RowDamaged(f"header of block {height}")
+        return sealed
+
+
+class SnapshotReader:
+    """Computes views in its own threads."""
+
+    def __init__(self, chain: ChainState) -> None:
+        self._chain = chain
+        self._counts = CountsCache()
+        self.batches = OpenBatches()
+        self._commitments = Commitments()
+        self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
+        self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
+        self._looks = GroupedReads(self._quick, self._look_all)
+        self._tip = chain.tree.tip
+        self._sealed_tip: SealedHeader | None = None
+
+    async def view(self, compute: Callable[[Snapshot], T]) -> T:
+        """Return what `compute` makes of the chain as it stands now.
+
+        It decodes nothing but rows of the store, so what cannot be decoded is damage: RowDamaged.
+        """
+        try:
+            return await self.run(lambda: self._compute(compute))
+        except DecodeError as error:
+            raise RowDamaged("a row of the store", error.diagnostics()) from error
+
+    async def look(self, compute: Callable[[Snapshot], T]) -> T | None:
+        """Return the same as `view`, sooner; None when `compute` needs more time (`Snapshot.take_time`)."""
+        if self._chain.tree.tip is not self._tip:
+            self._tip = self._chain.tree.tip
+            self._looks.expect_slow()  # the first look after a block may have to make a filter of the record index
+        try:
+            return cast("T | None", await self._looks.ask(compute))
+        except DecodeError as error:
+            raise RowDamaged("a row of the store", error.diagnostics()) from error
+
+    async def run(self, work: Callable[[], T]) -> T:
+        """Run blocking work (files, decoding of images) in the same threads."""
+        return await asyncio.get_running_loop().run_in_executor(self._executor, work)
+
+    def _compute(self, compute: Callable[[Snapshot], T]) -> T:
+        with self._snapshot(is_quick=False) as snapshot:
+            return compute(snapshot)
+
+    def _look_all(self, group: Sequence[Callable[[Snapshot], object]]) -> list[object]:
+        """Return the answers to a group, each a value, None or what is to be raised."""
+        with self._snapshot(is_quick=True) as snapshot:
+            return [_look(compute, snapshot) for compute in group]
+
+    @contextmanager
+    def _snapshot(self, *, is_quick: bool) -> Iterator[Snapshot]:
+        with self._chain.snapshot() as chain:
+            tip = self._sealed_tip
+            if tip is None or tip.hash != chain.tip_hash():
+                tip = self._sealed_tip = chain.sealed_header(chain.tip_hash())
+            if tip is None:
+                raise RowDamaged("header of the tip")
+            yield Snapshot(
+                chain=chain,
+                state=StateView(chain.reader),
+                genesis=self._chain.genesis,
+                tip=tip,
+                counts=self._counts,
+                batches=self.batches,
+                commitments=self._commitments,
+                is_quick=is_quick,
+            )
+
+    def close(self) -> None:
+        """Wait for reads under way and end the threads."""
+        self._quick.shutdown()
+        self._executor.shutdown()
+
+
+def _look(compute: Callable[[Snapshot], object], snapshot: Snapshot) -> object:
+    try:
+        return compute(snapshot)
+    except TakesTime:
+        return None
+    except Exception as error:  # noqa: BLE001 - raised where the question was asked
+        return error

@@ -1,0 +1,243 @@
+"""C2PA's Soft Binding Resolution API: other people's tools recover the manifest of a picture that lost it.
+
+Owns these routes. What a manifest says is signed by whoever marked the picture, and checked by whoever asks. Nothing is
+fetched for anybody: a picture comes as bytes, never as an address (`/matches/byReference`).
+
+Source: C2PA Soft Binding API, version 2.4.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from aiohttp import web
+
+from ....media.marks.manifest_store import FINGERPRINT, newest_alone
+from ....media.marks.trustmark_code import TRUSTMARK
+from ....media.pixels.image import ImageRejected, decode_for_look, decode_image, file_hash, pixel_hash
+from ....media.pixels.query_transforms import read_again
+from ...blocks.index import RecordPlace
+from ...blocks.likeness import Wanted
+from ..base.caching import tagged
+from ..base.limits import (
+    CLAIMS_MAX,
+    FINGERPRINT_DISTANCE,
+    LOOK_BITS,
+    MANIFESTS_SECONDS,
+    MATCHES_DEFAULT,
+    MATCHES_MAX,
+    RETRY_AFTER_SECONDS,
+)
+from ..base.manifest_index import ManifestIndex, manifest_of
+from ..base.parameters import query_uint, read_body, read_fields
+from ..base.problems import ApiProblem, bad_request, not_found
+from ..base.snapshot import Snapshot
+from ..views.images import near_looks
+from ..views.watermarks import watermark_view
+from .binding_values import ALGORITHMS, check_algorithm, read_fingerprints, read_trustmark
+from .context import ApiContext, context_of
+from .object_handlers import held_objects
+from .watermark_search import find_watermark
+
+MANIFEST: Final = "application/c2pa"
+FLAGS: Final = {"true": True, "false": False}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Match:
+    """An image that may be what a picture was made from."""
+
+    file_hash: bytes
+    score: int
+    """100 for the same pixels, 0 for none in common."""
+
+
+async def get_algorithms(_request: web.Request) -> web.Response:
+    """Answer with the names of the soft bindings that can be asked for."""
+    return web.json_response({"watermarks": [{"alg": TRUSTMARK}], "fingerprints": [{"alg": FINGERPRINT}]})
+
+
+async def get_matches_by_binding(request: web.Request) -> web.Response:
+    """Answer with the manifests of the pictures that have a soft binding."""
+    query = request.query
+    return await _by_binding(request, query.get("alg", ""), query.get("value", ""))
+
+
+async def post_matches_by_binding(request: web.Request) -> web.Response:
+    """Answer the same to a value in the body."""
+    seconds = context_of(request).config.read_body_seconds
+    fields = await read_fields(request, seconds, required={"alg", "value"})
+    return await _by_binding(request, fields["alg"], fields["value"])
+
+
+async def post_matches_by_content(request: web.Request) -> web.Response:
+    """Answer with the manifests of the registered pictures that a picture is a copy of."""
+    context, limit = context_of(request), _limit(request)
+    held_objects(request)
+    check_algorithm(request.query.get("alg", FINGERPRINT))
+    if not request.content_type.startswith("image/"):
+        raise ApiProblem(
+            415,
+            "media-type",
+            f"expected Content-Type image/…, got {request.content_type}",
+            expected="image/*",
+        )
+    data = await read_body(request, context.config.read_body_seconds)
+    wanted = await context.reader.run(lambda: _examine(data))
+    found = await context.reader.view(lambda snapshot: list(_copies(snapshot, wanted, limit)))
+    watermark = None if found else await find_watermark(context, data)
+    if watermark is not None:
+        found = await _with_watermark(context, watermark.code, round(100 * (1 - watermark.errors)))
+    hint, algorithm = request.query.get("hintValue"), request.query.get("hintAlg")
+    if hint is not None and algorithm in ALGORITHMS:
+        found += await _with_binding(context, algorithm, hint)
+    return await _name(context, found, limit)
+
+
+async def get_manifest(request: web.Request) -> web.Response:
+    """Answer with the manifest store of a registered picture, by the name of its newest manifest."""
+    context, name = context_of(request), request.match_info["manifestId"]
+    objects, index = held_objects(request), await _index(context)
+    is_alone = FLAGS.get(request.query.get("returnActiveManifest", "false"))
+    if is_alone is None:
+        raise bad_request("returnActiveManifest", expected="true or false", got=request.query_string[:80])
+    digests = await context.reader.run(lambda: index.named(name))
+    registered = await context.reader.view(lambda snapshot: _registered(snapshot, digests))
+
+    def find() -> bytes | None:
+        held = (objects.get(digest) for digest in registered)
+        found = (manifest_of(data) for data in held if data is not None)
+        return next((item[0] for item in found if item is not None), None)
+
+    store = await context.reader.run(find)
+    if store is None:
+        text = "no registered picture that this node holds has a manifest of this name"
+        raise not_found("manifest-not-found", text, got=name)
+    return tagged(web.Response(body=newest_alone(store) if is_alone else store, content_type=MANIFEST))
+
+
+async def _by_binding(request: web.Request, algorithm: object, value: object) -> web.Response:
+    context, limit = context_of(request), _limit(request)
+    check_algorithm(algorithm)
+    if algorithm == TRUSTMARK:
+        held_objects(request)
+    return await _name(context, await _with_binding(context, algorithm, value), limit)
+
+
+def _limit(request: web.Request) -> int:
+    return query_uint(request, "maxResults", MATCHES_DEFAULT, maximum=2**31, minimum=1)
+
+
+async def _index(context: ApiContext) -> ManifestIndex:
+    """Return the manifests here, all of them; 503 while there are too many new ones."""
+    index = context.manifests
+    if index is None:
+        raise ApiProblem(404, "objects-disabled", "this node keeps no images, so it has no manifests")
+    try:
+        async with asyncio.timeout(MANIFESTS_SECONDS):
+            while not await context.reader.run(index.catch_up):
+                pass
+    except TimeoutError:
+        headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
+        raise ApiProblem(503, "busy", "this node is still reading its manifests", headers=headers) from None
+    return index
+
+
+async def _with_binding(context: ApiContext, algorithm: object, value: object) -> list[Match]:
+    """Return the images that have the value of a soft binding."""
+    if algorithm == FINGERPRINT:
+        return await _with_fingerprint(context, read_fingerprints(value))
+    code = read_trustmark(value)
+    return [] if code is None else await _with_watermark(context, code, 100)
+
+
+async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[Match]:
+    """Return the images that the 8 bytes of a watermark name."""
+    named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
+    hashes = (bytes.fromhex(item["file_hash"]) for item in named["claims"] if not item["pruned"])
+    return [Match(file_hash=digest, score=score) for digest in hashes]
+
+
+async def _with_fingerprint(context: ApiContext, codes: Iterable[bytes]) -> list[Match]:
+    """Return the images whose manifests have one of these fingerprints, or nearly."""
+    index = await _index(context)
+
+    def search() -> list[Match]:
+        near = sorted(item for code in codes for item in index.alike(code, max_distance=FINGERPRINT_DISTANCE))
+        return [_match(digest, distance) for distance, digest in near]
+
+    return await context.reader.run(search)
+
+
+def _match(digest: bytes, distance: int) -> Match:
+    return Match(file_hash=digest, score=round(100 * (1 - distance / LOOK_BITS)))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Picture:
+    """A picture that came, as it is looked for."""
+
+    file_hash: bytes
+    pixel_hash: bytes | None
+    looks: tuple[Wanted, ...]
+
+
+def _examine(data: bytes) -> _Picture:
+    pixels, digest = None, None
+    try:
+        pixels = decode_image(data)
+        digest = pixel_hash(pixels)
+    except ImageRejected as error:
+        pixels = decode_for_look(data)
+        if pixels is None:
+            raise bad_request("body", expected="a picture", got=error.got) from error
+    looks = (Wanted(look=item.look, max_distance=item.match_distance) for item in read_again(pixels))
+    return _Picture(file_hash=file_hash(data), pixel_hash=digest, looks=tuple(looks))
+
+
+def _copies(snapshot: Snapshot, wanted: _Picture, limit: int) -> Iterator[Match]:
+    """Yield the registered images with the same pixels, or else those that look like it."""
+    places: tuple[RecordPlace, ...] = ()
+    if wanted.pixel_hash is not None:
+        places = snapshot.chain.claims_of_pixels(wanted.pixel_hash, limit=CLAIMS_MAX)
+    places = places or snapshot.chain.claims_of_file(wanted.file_hash, limit=CLAIMS_MAX)
+    found = [(0, place) for place in places]
+    if not found and wanted.looks:
+        near = near_looks(snapshot, wanted.looks, limit=min(limit, MATCHES_MAX))[0]
+        found = [(item.distance, item.place) for item in near]
+    for distance, place in found:
+        opened = snapshot.batches.open(snapshot.chain, place.place)
+        if opened is not None:
+            yield _match(opened.records[place.record].file_hash, distance)
+
+
+def _registered(snapshot: Snapshot, digests: Iterable[bytes]) -> list[bytes]:
+    """Return those of some images that are on the chain, the oldest registration first."""
+    places = {digest: snapshot.chain.claims_of_file(digest, limit=1) for digest in digests}
+    return sorted((digest for digest in places if places[digest]), key=lambda digest: places[digest][0])
+
+
+async def _name(context: ApiContext, found: list[Match], limit: int) -> web.Response:
+    """Answer with the names of the manifests that these images carry, each once, the likeliest first."""
+    objects = context.objects
+    ordered = sorted(found, key=lambda match: -match.score)
+    registered = await context.reader.view(
+        lambda snapshot: set(_registered(snapshot, {match.file_hash for match in ordered}))
+    )
+    names: dict[str, int] = {}
+
+    def read() -> None:
+        for match in ordered:
+            if len(names) == min(limit, MATCHES_MAX):
+                return
+            data = objects.get(match.file_hash) if objects and match.file_hash in registered else None
+            manifest = None if data is None else manifest_of(data)
+            if manifest is not None:
+                names.setdefault(manifest[1].id, match.score)
+
+    await context.reader.run(read)
+    matches = [{"manifestId": name, "similarityScore": score} for name, score in names.items()]
+    return web.json_response({"matches": matches})

@@ -1,0 +1,1 @@
+"""Fetching evidence from a node and checking it locally."""

@@ -1,0 +1,66 @@
+"""Proofs that an image is not registered: asked of a node, or read from a file, and judged here."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.errors import CheckFailedError, UsageError
+
+if TYPE_CHECKING:
+    from ....consensus.audit.judged_absence import JudgedAbsence
+    from ....consensus.audit.light import LightClient
+    from ..base.api import NodeApi
+    from .trust_store import Keeper
+
+
+async def fetch_absence(
+    client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, keeper: Keeper | None
+) -> tuple[bytes, JudgedAbsence]:
+    """Return a node's proof file that no image has a pixel hash, and what it is worth.
+
+    Raises:
+        RefusedError: the image is registered, or the network's protocol version commits to no records.
+        CheckFailedError: the node's proof does not hold.
+    """
+    from ....consensus.audit.judgement import Result
+    from ....consensus.base.errors import DecodeError
+
+    data = await client.absence(pixel_hash)
+    try:
+        found = judge_absence_file(data, pixel_hash, trusted=trusted, keeper=keeper)
+    except DecodeError as error:
+        raise CheckFailedError(f"the node's proof of absence: {error.message}") from error
+    if found.result is Result.FAILED:
+        raise CheckFailedError(f"the node's proof of absence: {found.headline}", advice="ask another node")
+    return data, found
+
+
+def judge_absence_file(
+    data: bytes,
+    pixel_hash: bytes | None,
+    *,
+    trusted: bytes | None,
+    headers: LightClient | None = None,
+    keeper: Keeper | None = None,
+) -> JudgedAbsence:
+    """Judge a proof file for the pixels in hand; DecodeError when it is none.
+
+    Headers that are given count instead of those that the `keeper` has.
+    """
+    from dataclasses import replace
+
+    from ....consensus.audit.absence_file import AbsenceFile
+    from ....consensus.audit.judged_absence import judge_absence
+    from ....consensus.audit.judgement import Own
+    from ....consensus.params import Genesis
+
+    if pixel_hash is None:
+        raise UsageError(
+            "proof of absence", expected="an image whose pixels can be registered", got="another"
+        )
+    file = AbsenceFile.decode(data)
+    own = Own(network_id=trusted) if keeper is None else keeper.own(Genesis.decode(file.genesis))
+    found = judge_absence(file, replace(own, headers=headers or own.headers), pixel_hash=pixel_hash)
+    if keeper is not None and found.voucher is not None:
+        keeper.remember(found.seen)
+    return found

@@ -1,0 +1,167 @@
+"""What an auditor keeps of a network between audits: the newest link, and the end of a chain of headers.
+
+Owns the files, and the questions to a node that bring them up to date. A node is asked and not believed: headers and
+links are checked (`consensus.audit.light`, `consensus.audit.checkpoint_chain`).
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from ..base.errors import ClientError, UsageError
+from ..submitting.outbox import write_durably
+
+if TYPE_CHECKING:
+    from ....consensus.audit.checkpoint_chain import SeenLink
+    from ....consensus.audit.evidence import Evidence
+    from ....consensus.audit.judgement import Own
+    from ....consensus.audit.light import LightClient, TrustedStart
+    from ....consensus.params import Genesis
+    from ..base.api import NodeApi
+
+HEADERS_KEPT: Final = 1_000
+"""Headers that are kept. A file of them takes 160 kB, and ten milliseconds to read."""
+
+HEADERS_FOLLOWED_MAX: Final = 50_000
+"""Headers that one audit fetches and checks at most, some 20 MB and ten seconds of work."""
+
+
+class Keeper:
+    """The files of one network. Headers are read again only when the file is another, so one audit at a time may use it."""
+
+    def __init__(self, folder: Path, network_id: bytes) -> None:
+        """Keep them in `folder`, which need not be there."""
+        self.network_id = network_id
+        self._links = folder / f"{network_id.hex()}.link"
+        self._headers = folder / f"{network_id.hex()}.headers"
+        self._held: tuple[tuple[int, int], LightClient] | None = None
+
+    def own(self, genesis: Genesis | None = None) -> Own:
+        """Return what is kept; headers only with the genesis of the network, which they go on from."""
+        from ....consensus.audit.judgement import Own
+
+        headers = None
+        if genesis is not None and genesis.network_id == self.network_id:
+            headers = self._read_headers(genesis)
+        return Own(network_id=self.network_id, headers=headers, seen=self._read_link())
+
+    def remember(self, seen: SeenLink | None) -> None:
+        """Keep the newest link, if it is new."""
+        if seen is not None and seen != self._read_link():
+            write_durably(self._links, seen.encode())
+
+    async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> Own:
+        """Return what is kept, its headers brought up to the node's chain as far as that holds.
+
+        Where there are none yet, or too old ones, the newest link is the start, and without links the genesis. For
+        links, the node is asked about an image that it knows, by its hash; without one there are no links.
+        """
+        from ....consensus.audit.judgement import Own
+        from ....consensus.audit.light import LightClient
+        from .header_chain import HeaderChain
+
+        height = (await node.status()).height
+        own = self.own(genesis)
+        headers, seen = own.headers, own.seen
+        if headers is None or height - headers.tip.height > HEADERS_FOLLOWED_MAX:
+            if digest is not None:
+                headers, seen = await _start_at_link(node, digest, genesis, seen)
+            headers = headers or LightClient.from_genesis(genesis)
+        if height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
+            # What was taken before a failure is good, and the judgement says where it ends.
+            with suppress(ClientError):
+                chain = HeaderChain(genesis, headers)
+                await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
+            write_durably(self._headers, headers.keep(HEADERS_KEPT).encode())
+            self._held = self._stamp(), headers
+        self.remember(seen)
+        return Own(network_id=self.network_id, headers=headers, seen=seen)
+
+    def _read_headers(self, genesis: Genesis) -> LightClient | None:
+        from ....consensus.audit.kept_headers import KeptHeaders
+        from ....consensus.audit.light import LightClient
+        from ....consensus.base.errors import ConsensusError
+
+        try:
+            stamp = self._stamp()
+            if self._held is None or self._held[0] != stamp:
+                kept = KeptHeaders.decode(self._headers.read_bytes())
+                self._held = stamp, LightClient.from_kept(genesis, kept)
+        except (FileNotFoundError, ConsensusError):
+            return None  # a damaged file is made anew from what a node proves
+        return self._held[1]
+
+    def _stamp(self) -> tuple[int, int]:
+        """Return what changes when the file is replaced."""
+        found = self._headers.stat()
+        return found.st_ino, found.st_mtime_ns
+
+    def _read_link(self) -> SeenLink | None:
+        from ....consensus.audit.checkpoint_chain import SeenLink
+        from ....consensus.base.errors import DecodeError
+
+        try:
+            return SeenLink.decode(self._links.read_bytes())
+        except FileNotFoundError:
+            return None
+        except DecodeError as error:
+            # Without it a forged chain might pass, so that is for a person to decide.
+            raise UsageError(
+                f"{self._links}: {error.what}",
+                expected=error.expected,
+                got=error.got,
+                advice="restore the file, or remove it to begin with the genesis",
+            ) from error
+
+
+async def _start_at_link(
+    node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
+) -> tuple[LightClient | None, SeenLink | None]:
+    """Return a light client that begins with the newest link, and that link; None and what was seen without one."""
+    from ....consensus.audit.checkpoint_chain import SeenLink, check_links
+    from ....consensus.audit.evidence import Evidence
+    from ....consensus.audit.light import LightClient
+    from ....consensus.base.errors import ConsensusError
+
+    try:
+        evidence = Evidence.decode(await node.linked_evidence(digest, 0))
+        if not evidence.links:
+            return None, seen
+        check_links(genesis, evidence.links)
+        newest = seen.accept(genesis, evidence.links) if seen else SeenLink.of(genesis, evidence.links[-1])
+        start = await _trusted_start(node, evidence, genesis)
+        return LightClient.from_trusted(genesis, start, evidence.links[-1].sealed.hash), newest
+    except (ClientError, ConsensusError):
+        return None, seen
+
+
+async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) -> TrustedStart:
+    """Gather what the rules need of the blocks before the last link's; the light client checks it."""
+    from ....consensus.apply import genesis_block
+    from ....consensus.audit.light import TrustedStart
+    from ....consensus.audit.proof_files import decode_frames
+    from ....consensus.base import merkle
+    from ....consensus.block import SealedHeader
+    from ....consensus.chain import context_headers
+
+    link, zero = evidence.links[-1], genesis_block(genesis)[0]
+    height = link.sealed.height
+    lowest = max(0, height - context_headers(genesis.params) + 1)
+    frames = b"" if height == 1 else await node.header_proofs(max(lowest, 1), height - max(lowest, 1))
+    ancestors = [item.sealed.header for item in decode_frames(frames)]
+    first = link.sealed.header
+    path: tuple[bytes, ...] = ()
+    if height > 1:
+        first = SealedHeader.decode(await node.sealed_header((await node.block(1)).hash)).header
+        # Block 1 is the sibling of block 0 in the history, so their paths differ in that one hash.
+        path = (merkle.leaf_hash(zero.hash), *evidence.genesis_path[1:])
+    return TrustedStart(
+        sealed=link.sealed,
+        ancestors=(zero.header, *ancestors) if lowest == 0 else tuple(ancestors),
+        sub_roots=link.sub_roots,
+        first=first,
+        first_path=path,
+    )

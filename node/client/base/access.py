@@ -1,0 +1,56 @@
+"""How a command, or another short program, gets at a node: its token, and one question after which all is closed."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+from .api import NodeApi
+from .http import ADMIN_TOKEN_VARIABLE, TOKEN_VARIABLE
+
+if TYPE_CHECKING:
+    from ...settings.data_dir import DataDir
+
+Result = TypeVar("Result")
+
+
+def api_token(data_dir: DataDir | None) -> str | None:
+    """Return the token for writes: FACECHAIN_API_TOKEN, else the data directory's, else None."""
+    return _token(TOKEN_VARIABLE, None if data_dir is None else data_dir.api_token_file)
+
+
+def admin_token(data_dir: DataDir) -> str | None:
+    """Return the operator's token: FACECHAIN_ADMIN_TOKEN, else the data directory's, else None."""
+    return _token(ADMIN_TOKEN_VARIABLE, data_dir.admin_token_file)
+
+
+def _token(variable: str, path: Path | None) -> str | None:
+    given = os.environ.get(variable)
+    if given:
+        return given.strip()
+    if path is None:
+        return None
+    try:
+        return path.read_text(encoding="ascii").strip() or None
+    except FileNotFoundError:
+        return None
+
+
+def ask_node(
+    api: str,
+    data_dir: DataDir,
+    action: Callable[[NodeApi], Awaitable[Result]],
+    *,
+    as_admin: bool = False,
+) -> Result:
+    """Run `action` with a client of the node at `api` and return what it returns; `as_admin`: with the operator's token."""
+
+    async def run() -> Result:
+        token = admin_token(data_dir) if as_admin else api_token(data_dir)
+        async with NodeApi(api, token=token) as client:
+            return await action(client)
+
+    return asyncio.run(run())

@@ -1,0 +1,1 @@
+"""From a batch to statements on the chain: the outbox, delivery and the upload of images."""

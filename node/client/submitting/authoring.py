@@ -1,0 +1,73 @@
+"""From a payload to a statement that a node has accepted: network, sequence number, signature.
+
+Owns the order of these steps and the check that the node is of the network that the data directory knows: a
+signature is for one network, and the node is not asked which.
+"""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import RefusedError
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.kinds import Kind
+    from ....consensus.payloads import AnyPayload
+    from ...settings.data_dir import DataDir
+    from ..base.answers import NodeStatus, StatementStatus
+    from ..base.api import NodeApi
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Author:
+    """Who signs, and for which network."""
+
+    key: LedgerKey
+    network_id: bytes | None
+    """None when the data directory holds no genesis: then the node's word counts."""
+
+    async def greet(self, client: NodeApi) -> NodeStatus:
+        """Return the node's status; RefusedError when it is of another network than the data directory."""
+        status = await client.status()
+        if self.network_id is not None and status.network_id != self.network_id:
+            raise RefusedError(
+                f"node at {client.api}",
+                expected=f"the network of this data directory, {self.network_id.hex()}",
+                got=f"{status.network_id.hex()} ({status.name})",
+                advice="check the address and the data directory",
+            )
+        return status
+
+    async def say(
+        self, client: NodeApi, kind: Kind, payload: AnyPayload, *, wait: int, timeout: float
+    ) -> StatementStatus:
+        """Sign and submit a statement; with `wait` > 0, return once that many blocks confirm it."""
+        from ....consensus.statement import sign_statement
+
+        status = await self.greet(client)
+        account = await client.account(self.key.public)
+        statement = sign_statement(
+            self.key,
+            status.network_id,
+            payload=payload,
+            kind=kind,
+            sequence=account.next_sequence,
+            claimed_time_ms=time.time_ns() // 1_000_000,
+        )
+        accepted = await client.submit(statement)
+        if wait == 0:
+            return accepted
+        return await client.wait(statement.id, confirmations=wait, timeout_seconds=timeout)
+
+
+def known_network(data_dir: DataDir) -> bytes | None:
+    """Return the network id of the data directory's genesis, None when it holds none."""
+    from ...settings.genesis_file import read_genesis
+
+    try:
+        return read_genesis(data_dir.genesis_file).network_id
+    except FileNotFoundError:
+        return None

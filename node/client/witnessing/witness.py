@@ -1,0 +1,115 @@
+"""An administrator's witness: follows a node and vouches for its blocks as they come of age.
+
+Owns when to vouch and what it tells. It starts from what the chain and the votes on disk say, so it can be ended at any
+moment; a node that is gone is waited for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import aclosing
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from ..base.errors import ClientError
+from .vouching import Contradiction, Voucher
+
+if TYPE_CHECKING:
+    from ...settings.data_dir import DataDir
+    from ..base.api import NodeApi
+    from ..base.checkpoints import Checkpoints
+    from ..submitting.authoring import Author
+
+RETRY_SECONDS: Final = 1.0
+"""Until a node that ended the stream is asked again."""
+HASH_DIGITS: Final = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report:
+    """What the witness did, or why it waits."""
+
+    state: str
+    """`vouched`, `waiting` or `refused`."""
+    text: str
+    height: int | None = None
+    hash: str | None = None
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the report for --json."""
+        return asdict(self)
+
+
+class Witness:
+    """See the module's text."""
+
+    def __init__(
+        self,
+        client: NodeApi,
+        author: Author,
+        data_dir: DataDir,
+        *,
+        every: int,
+        depth: int,
+        tell: Callable[[Report], None],
+    ) -> None:
+        """Vouch for the multiples of `every` once they are `depth` blocks deep; `tell` takes each new report."""
+        self._client = client
+        self._author = author
+        self._data_dir = data_dir
+        self._every = every
+        self._depth = depth
+        self._tell = tell
+        self._told: Report | None = None
+
+    async def run(self) -> None:
+        """Work until it is cancelled."""
+        while True:
+            try:
+                async with aclosing(self._client.events()) as events:
+                    async for name, _ in events:
+                        if name == "tip":
+                            await self.look()
+            except ClientError as error:
+                self._report("waiting", error.diagnostics())
+            await asyncio.sleep(RETRY_SECONDS)
+
+    async def look(self) -> None:
+        """Vouch for what is due on the node's chain now."""
+        status, key = await self._author.greet(self._client), self._author.key.public
+        board = await self._client.checkpoints()
+        if status.syncing:
+            return self._report("waiting", "the node is still syncing")
+        if key not in board.administrators:
+            return self._report("waiting", f"{key.hex()} is no administrator's key")
+        if board.quorum > 1 and not status.content.get("peers"):
+            return self._report("waiting", "the node has no peers, so the others may be on another chain")
+        voucher = Voucher.of(self._data_dir, self._author.key, status.network_id)
+        for height in board.due(key, every=self._every, depth=self._depth):
+            try:
+                await voucher.vouch(self._client, height)
+            except Contradiction as error:
+                return self._report("refused", error.diagnostics(), height=height)
+        return self._tell_of(board, key)
+
+    def _tell_of(self, board: Checkpoints, key: bytes) -> None:
+        """Say what this key vouched for last, and what comes next."""
+        following, tip = board.next_due(every=self._every, depth=self._depth)
+        plan = f"block {following} is next, when the tip is at {tip}"
+        mine = next((block for block in board.blocks.values() if key in block.approvals), None)
+        if mine is None:
+            return self._report("waiting", plan)
+        short, votes = mine.hash.hex()[:HASH_DIGITS], len(board.approvals(mine.height))
+        return self._report(
+            "vouched",
+            f"for block {mine.height} {short}, which has {votes} votes and needs {board.quorum}; {plan}",
+            height=mine.height,
+            hash=mine.hash.hex(),
+        )
+
+    def _report(self, state: str, text: str, *, height: int | None = None, hash: str | None = None) -> None:  # noqa: A002 - named as the field
+        report = Report(state=state, text=text, height=height, hash=hash)
+        if report != self._told:
+            self._told = report
+            self._tell(report)

@@ -1,0 +1,36 @@
+"""Watermarks are set where a picture can carry one, and hardly change it."""
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.media.errors import MarkError
+from facechain.media.watermark import read
+from facechain.media.watermark.embedding import embed
+from support.portrait import make_portrait, picture_of, pixels_of, saved_as_jpeg
+
+CODE = bytes.fromhex("fedcba9876543210")
+
+
+@pytest.mark.parametrize("size", [(256, 256), (500, 300)])
+def test_a_watermark_is_hardly_there_and_outlasts_a_jpeg_copy(size):
+    before = make_portrait(*size)
+    after = embed(before, CODE)
+    change = np.frombuffer(after.rgb, np.uint8).astype(int) - np.frombuffer(before.rgb, np.uint8)
+    assert np.mean(change**2) < 255**2 / 10 ** (41.5 / 10)
+    assert read(saved_as_jpeg(picture_of(after), 50)).code == CODE
+    assert embed(before, CODE) == after
+    with pytest.raises(MarkError, match=f"got {CODE.hex()}"):
+        embed(after, CODE)
+
+
+@pytest.mark.parametrize("size", [(255, 300), (2600, 300)])
+def test_pictures_that_are_too_small_or_too_long_are_refused(size):
+    with pytest.raises(MarkError, match=f"{size[0]} x {size[1]}"):
+        embed(make_portrait(*size), CODE)
+
+
+def test_a_texture_in_which_it_is_lost_is_refused():
+    noise = np.random.default_rng(1).integers(0, 2, (400, 400, 1), np.uint8).repeat(3, axis=2) * 255
+    with pytest.raises(MarkError, match="texture"):
+        embed(pixels_of(Image.fromarray(noise)), CODE)
