@@ -330,6 +330,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
 RENAMED: Final[dict[str, dict[str, str]]] = {
     "cli.client": {"NodeClient": "NodeApi"},
     "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},
+    "cli.common.watermarking": {"TrustMarkReader": "media.marks.trustmark_reader:TrustMarkReader"},
     "cli.header_chain": {"ProofClient": "NodeApi"},
     "gan.errors": {
         "CertificateError": "media.errors:CertificateError",

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...node.client.auditing.audit import Audit, audit_hash, audit_image
-from ...node.client.auditing.trust_store import Keeper
+from ...node.client.auditing.trust_store import Keeper, trust_store
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
 from .trusted_network import trusted_network
@@ -80,4 +80,4 @@ def _pixel_hashes(batch: bytes, *, api: str, data_dir: DataDir) -> tuple[str, ..
 def trusted_and_kept(trust_network: str | None, data_dir: DataDir) -> tuple[bytes | None, Keeper | None]:
     """Return the network that counts and what the data directory keeps of it."""
     trusted = trusted_network(trust_network, data_dir)
-    return trusted, None if trusted is None else Keeper(data_dir.audits, trusted)
+    return trusted, trust_store(trusted, data_dir)

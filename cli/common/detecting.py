@@ -17,12 +17,12 @@ from .auditing import trusted_and_kept
 
 if TYPE_CHECKING:
     from ...media.marks.detection import Detection, Heard
+    from ...media.marks.trustmark_reader import TrustMarkReader
     from ...node.client.auditing.audited_image import AuditedImage
     from ...node.client.auditing.trust_store import Keeper
     from ...node.client.base.api import NodeApi
     from ...node.client.base.images import Registration
     from ...node.settings.data_dir import DataDir
-    from .watermarking import TrustMarkReader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,8 +17,8 @@ from ..errors import CommandError
 if TYPE_CHECKING:
     from ...consensus.records import Record
     from ...consensus.statement import BatchHeader
+    from ...media.marks.trustmark_reader import TrustMarkReader
     from ...node.client.base.api import NodeApi
-    from .watermarking import TrustMarkReader
 
 COPY_QUALITY: Final = 75
 """Of the JPEG copy without marks for which the node is asked."""

@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import click
 
+from ...media.marks.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
 from .options import gathered
+from .output import say
 from .producer_options import device_option
-from .watermarking import TrustMarkReader, trustmark_models_option
+from .watermarking import trustmark_models_option
 
 if TYPE_CHECKING:
     from ...consensus.audit.provenance import Story
@@ -100,7 +102,7 @@ def _watermarked(image: Any, code: bytes, models: Path | None) -> Iterator[Any]:
 
     with suppress(MarkError):
         yield embed_in(image, code)
-    trustmarks = TrustMarkReader(models).open() if min(image.shape[:2]) >= LEAST_SIDE else None
+    trustmarks = TrustMarkReader(models, say).open() if min(image.shape[:2]) >= LEAST_SIDE else None
     if trustmarks is not None:
         with suppress(MarkError):
             yield embed_in(image, code, trustmarks)

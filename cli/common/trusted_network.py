@@ -1,21 +1,28 @@
-"""Which network counts: the one that an option names, else the one that the data directory knows."""
+"""`--trust-network`, which names a network by its id or its genesis file, and a client that trusts it."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...node.client.submitting.authoring import known_network
+from ...node.client.auditing import trust_store
 from .hexadecimal import hash_unless_file
 
 if TYPE_CHECKING:
+    from ...node.client.synchronous import NodeClient
     from ...node.settings.data_dir import DataDir
 
 
 def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
-    """Return the network id that counts, None when nothing names one."""
-    from ...node.settings.genesis_file import read_genesis
+    """Return the id of the network that the option names, else the data directory's, else None."""
+    named = None if text is None else hash_unless_file(text) or Path(text)
+    return trust_store.trusted_network(named, data_dir)
 
-    if text is None:
-        return known_network(data_dir)
-    return hash_unless_file(text) or read_genesis(Path(text)).network_id
+
+def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:
+    """Return the client that a command's options describe; use it in a `with` statement."""
+    from ...node.client.synchronous import NodeClient
+
+    trusted = trusted_network(trust_network, data_dir)
+    network = None if trusted is None else trusted.hex()
+    return NodeClient(api, network=network, data_dir=data_dir.root, patience_seconds=0)

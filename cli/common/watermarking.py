@@ -14,12 +14,9 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import click
 
 from .options import gathered
-from .output import say
 
 if TYPE_CHECKING:
-    from ...media.marks.trustmark import TrustMarks
     from ...media.marks.watermarking import Watermarks
-    from ...media.pixels.image import Pixels
 
 OPTION: Final = "--watermark"
 OWN: Final = "facechain"
@@ -101,33 +98,3 @@ def watermark_options(text: str) -> Callable[[Callable[..., object]], Callable[.
         return click.option(OPTION, type=_Kind(), metavar=f"[{TRUSTMARK}]", help=text)(command)
 
     return add
-
-
-class TrustMarkReader:
-    """Reads TrustMarks where that is possible, and says once where it is not."""
-
-    def __init__(self, models: Path | None) -> None:
-        self._models = models
-        self._opened: TrustMarks | None = None
-        self._is_open = False
-
-    def open(self) -> TrustMarks | None:
-        """Load package and models when they are first needed."""
-        from ...gan.errors import MissingPackageError
-        from ...media.errors import MarkError
-        from ...media.marks.trustmark import open_trustmarks
-
-        if not self._is_open:
-            self._is_open = True
-            try:
-                self._opened = open_trustmarks(self._models)
-            except (MarkError, MissingPackageError) as error:
-                say(f"TrustMarks are left out: {error.diagnostics()}")
-        return self._opened
-
-    def read(self, pixels: Pixels) -> bytes | None:
-        """Return the 8 bytes of a picture's TrustMark; small pictures are not looked at."""
-        from ...media.watermark.reading import READABLE_SIDE
-
-        kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None
-        return None if kind is None else kind.read(pixels)

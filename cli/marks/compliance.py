@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.hexadecimal import read_hash
 from ..common.marking import read_pem
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_options
-from ..common.output import columns, emit
-from ..common.watermarking import TrustMarkReader, trustmark_models_option
+from ..common.output import columns, emit, say
+from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
 
 if TYPE_CHECKING:
@@ -94,7 +95,7 @@ def compliance(
             header,
             folder=images,
             roots=roots,
-            trustmarks=TrustMarkReader(trustmark_models),
+            trustmarks=TrustMarkReader(trustmark_models, say),
         )
         return Batch(story=story, against=against, images=[item async for item in found], api=client.api)
 

@@ -7,10 +7,11 @@ from typing import Any, Final
 
 import click
 
+from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.marking import read_pem
 from ..common.options import examples, json_option
-from ..common.output import emit, facts
-from ..common.watermarking import TrustMarkReader, trustmark_models_option
+from ..common.output import emit, facts, say
+from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode, NotFoundError, UsageError
 
 STATES: Final = {
@@ -48,7 +49,7 @@ def read(*, image: Path, trust: Path | None, trustmark_models: Path | None, as_j
         raise UsageError(str(image), expected=f"at most {MAX_FILE_BYTES} bytes", got="more")
     roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))
     data = image.read_bytes()
-    watermark, trustmark = _read_watermarks(data, TrustMarkReader(trustmark_models))
+    watermark, trustmark = _read_watermarks(data, TrustMarkReader(trustmark_models, say))
     told = read_marks(data, roots=roots)
     if told is None and (watermark or trustmark):
         told = {"manifest": None, "source_field": None, "manifests": {}}

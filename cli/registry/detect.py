@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.marking import read_pem
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_options
 from ..common.output import emit, say
-from ..common.watermarking import TrustMarkReader, trustmark_models_option
+from ..common.watermarking import trustmark_models_option
 
 if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
@@ -72,7 +73,7 @@ def detect(
         pictures,
         tell,
         roots=roots,
-        trustmarks=TrustMarkReader(trustmark_models),
+        trustmarks=TrustMarkReader(trustmark_models, say),
         trust_network=trust_network,
         api=api,
         data_dir=data_dir,

@@ -20,14 +20,13 @@ from .auditing.asked import each_asked, read_digest
 from .auditing.audit import audit_hash, audit_image
 from .auditing.audited_image import AuditedImage, open_image, read_image
 from .auditing.many import audit_each
-from .auditing.trust_store import Keeper
+from .auditing.trust_store import Keeper, trusted_network
 from .base.access import api_token
 from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .base.api import NodeApi
 from .base.errors import CheckFailedError, UsageError
 from .base.events import follow
 from .base.threads import in_thread
-from .submitting.authoring import known_network
 from .submitting.outbox import Outbox
 
 if TYPE_CHECKING:
@@ -265,13 +264,8 @@ def _read_batch(images: Images, on_progress: Progress, skip_damaged: bool) -> Ba
 def _network_id(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
     """Return the network that counts, None when nothing names one."""
     from ...consensus.base.errors import DecodeError
-    from ..settings.genesis_file import read_genesis
 
-    if isinstance(named, str):
-        return read_digest(named)
     try:
-        if named is not None:
-            return read_genesis(named).network_id
-        return None if data_dir is None else known_network(data_dir)
+        return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)
     except DecodeError as error:
         raise UsageError(error.what, expected=error.expected, got=error.got) from error

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from ..base.errors import ClientError, UsageError
+from ..submitting.authoring import known_network
 from ..submitting.outbox import write_durably
 
 if TYPE_CHECKING:
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.judgement import Own
     from ....consensus.audit.light import LightClient, TrustedStart
     from ....consensus.params import Genesis
+    from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
 
 HEADERS_KEPT: Final = 1_000
@@ -115,6 +117,24 @@ class Keeper:
                 got=error.got,
                 advice="restore the file, or remove it to begin with the genesis",
             ) from error
+
+
+def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> bytes | None:
+    """Return the id of the network to trust: the one named by genesis file or id, else the data directory's, else None.
+
+    Raises:
+        DecodeError: the genesis file is invalid.
+    """
+    from ...settings.genesis_file import read_genesis
+
+    if isinstance(named, Path):
+        return read_genesis(named).network_id
+    return named or (None if data_dir is None else known_network(data_dir))
+
+
+def trust_store(network_id: bytes | None, data_dir: DataDir) -> Keeper | None:
+    """Return the data directory's trust store for a network; None if no network is trusted."""
+    return None if network_id is None else Keeper(data_dir.audits, network_id)
 
 
 async def _start_at_link(

@@ -1,0 +1,43 @@
+"""Reads TrustMarks where Adobe's package and models are installed, and goes on without them where they are not."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ..errors import MarkError, MissingPackageError
+
+if TYPE_CHECKING:
+    from ..pixels.image import Pixels
+    from .trustmark import TrustMarks
+
+
+class TrustMarkReader:
+    """Loads the models once, when the first image needs them."""
+
+    def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
+        """Use the models in a folder, or with None those of Adobe's package; `warn` is told once if they do not load."""
+        self._models = models
+        self._warn = warn
+        self._opened: TrustMarks | None = None
+        self._is_open = False
+
+    def open(self) -> TrustMarks | None:
+        """Return the loaded models, or None if the package or the models are missing."""
+        from .trustmark import open_trustmarks
+
+        if not self._is_open:
+            self._is_open = True
+            try:
+                self._opened = open_trustmarks(self._models)
+            except (MarkError, MissingPackageError) as error:
+                self._warn(f"TrustMarks are left out: {error.diagnostics()}")
+        return self._opened
+
+    def read(self, pixels: Pixels) -> bytes | None:
+        """Return the 8 bytes of an image's TrustMark; small images are skipped."""
+        from ..watermark.reading import READABLE_SIDE
+
+        kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None
+        return None if kind is None else kind.read(pixels)
