@@ -1,0 +1,150 @@
+"""The parts of an image file: chunks of PNG and WebP, segments of JPEG, and boxes of AVIF and HEIC.
+
+Owns how they are found and framed. The walkers are lazy, copy nothing and decode no pixel. They check no checksum, and a
+part that the end of the file cuts short is yielded with the content that is there.
+
+Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex B; ISO/IEC 14496-12, section 4.2.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+import zlib
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from ...consensus.base.errors import DecodeError
+
+CHUNKS_MAX: Final = 2**17
+"""Parts that are walked in one file. libpng writes 8 kB of pixel data to a chunk, so this is a gigabyte of them."""
+
+PNG_START: Final = 8
+WEBP_START: Final = 12
+SEGMENT_BYTES_MAX: Final = 0xFFFF - 2
+
+APP0: Final = b"\xe0"
+APP1: Final = b"\xe1"
+APP2: Final = b"\xe2"
+APP11: Final = b"\xeb"
+APP13: Final = b"\xed"
+APP14: Final = b"\xee"
+COMMENT: Final = b"\xfe"
+START_OF_SCAN: Final = b"\xda"
+END_OF_IMAGE: Final = b"\xd9"
+
+_WITHOUT_LENGTH: Final = frozenset({b"\x01", b"\xd8", END_OF_IMAGE})
+_MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7\xff]")
+"""Any marker but a stuffed zero, a restart or a fill byte."""
+
+
+class Chunk(NamedTuple):
+    """One part of a file; `data[start:end]` is all of it, with its header, checksum and padding."""
+
+    name: bytes
+    """Four letters; in a JPEG, the second byte of the marker."""
+    start: int
+    end: int
+    """Lies beyond the end of a file that was cut short."""
+    content: memoryview
+
+    def begins(self, prefix: bytes) -> bool:
+        """Tell whether the content starts with these bytes."""
+        return self.content[: len(prefix)] == prefix
+
+
+def png_chunks(data: bytes) -> Iterator[Chunk]:
+    """Yield the chunks of a PNG up to and including IEND; DecodeError after `CHUNKS_MAX`."""
+    view, at = memoryview(data), PNG_START
+    for _ in _bounded("PNG chunks"):
+        if at + 8 > len(data):
+            return
+        size, name = struct.unpack_from(">I4s", data, at)
+        yield Chunk(name, at, at + 12 + size, view[at + 8 : at + 8 + size])
+        if name == b"IEND":
+            return
+        at += 12 + size
+
+
+def webp_chunks(data: bytes, start: int = WEBP_START) -> Iterator[Chunk]:
+    """Yield the chunks of a WebP, or from `start` those inside a frame; DecodeError after `CHUNKS_MAX`.
+
+    Bytes after the length that the file's header states are not chunks.
+    """
+    view, at = memoryview(data), start
+    stop = min(len(data), 8 + int.from_bytes(data[4:8], "little")) if start == WEBP_START else len(data)
+    for _ in _bounded("WebP chunks"):
+        if at + 8 > stop:
+            return
+        name, size = struct.unpack_from("<4sI", data, at)
+        end = at + 8 + size + (size & 1)
+        yield Chunk(name, at, end, view[at + 8 : at + 8 + size])
+        at = end
+
+
+def jpeg_segments(data: bytes) -> Iterator[Chunk]:
+    """Yield the segments of a JPEG's first image, up to and including its end marker; DecodeError after `CHUNKS_MAX`.
+
+    The coded data of a scan lies between its `START_OF_SCAN` segment and the next segment. Stray bytes between segments are
+    skipped, as libjpeg does.
+    """
+    view, at = memoryview(data), 2
+    for _ in _bounded("JPEG segments"):
+        marker = _MARKER.search(data, at)
+        if marker is None:
+            return
+        start, name = marker.start(), marker[0][1:]
+        size = 0 if name in _WITHOUT_LENGTH else max(int.from_bytes(data[start + 2 : start + 4], "big"), 2)
+        at = start + 2 + size
+        yield Chunk(name, start, at, view[start + 4 : at])
+        if name == END_OF_IMAGE:
+            return
+
+
+def media_boxes(data: bytes, start: int = 0) -> Iterator[Chunk]:
+    """Yield the boxes of an AVIF or HEIC file, or from `start` those inside a box; DecodeError after `CHUNKS_MAX`."""
+    view, at = memoryview(data), start
+    for _ in _bounded("boxes"):
+        if at + 8 > len(data):
+            return
+        size, name = struct.unpack_from(">I4s", data, at)
+        head = 8
+        if size == 1:
+            size, head = int.from_bytes(data[at + 8 : at + 16], "big"), 16
+        elif size == 0:
+            size = len(data) - at
+        if size < head:
+            return
+        yield Chunk(name, at, at + size, view[at + head : at + size])
+        at += size
+
+
+def png_chunk(name: bytes, content: bytes) -> bytes:
+    """Return a PNG chunk with its length and checksum."""
+    checksum = zlib.crc32(content, zlib.crc32(name))
+    return struct.pack(">I", len(content)) + name + content + struct.pack(">I", checksum)
+
+
+def webp_chunk(name: bytes, content: bytes) -> bytes:
+    """Return a WebP chunk with its length and padding."""
+    return name + struct.pack("<I", len(content)) + content + bytes(len(content) & 1)
+
+
+def webp_file(chunks: Iterable[bytes]) -> bytes:
+    """Return the WebP file that consists of these whole chunks."""
+    return webp_chunk(b"RIFF", b"WEBP" + b"".join(chunks))
+
+
+def jpeg_segment(name: bytes, content: bytes) -> bytes:
+    """Return a JPEG segment with its marker and length; the content has at most `SEGMENT_BYTES_MAX` bytes."""
+    return b"\xff" + name + struct.pack(">H", 2 + len(content)) + content
+
+
+def media_box(name: bytes, content: bytes) -> bytes:
+    """Return a box with its length."""
+    return struct.pack(">I", 8 + len(content)) + name + content
+
+
+def _bounded(what: str) -> Iterator[int]:
+    yield from range(CHUNKS_MAX)
+    raise DecodeError(what, expected=f"fewer than {CHUNKS_MAX}", got="more")
