@@ -314,6 +314,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
     "cli.authoring": ("cli.common.statements", "node.client.submitting.authoring"),
     "cli.client": ("node.client.base.access", "node.client.base.api", "node.client.base.http"),
     "cli.client_images": ("node.client.base.access", "node.client.base.api", "node.client.base.images"),
+    "cli.common.detecting": ("cli.common.auditing", "node.client.detecting"),
     "cli.header_chain": ("node.client.base.api", "node.client.auditing.header_chain"),
     "cli.producer": (
         "cli.production.train",

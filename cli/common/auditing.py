@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -9,10 +10,12 @@ from ...node.client.auditing.audit import Audit, audit_hash, audit_image
 from ...node.client.auditing.trust_store import Keeper, trust_store
 from ..errors import UsageError
 from .hexadecimal import hash_unless_file
-from .trusted_network import trusted_network
+from .trusted_network import node_client, trusted_network
 
 if TYPE_CHECKING:
+    from ...media.marks.trustmark_reader import TrustMarkReader
     from ...node.client.base.api import NodeApi
+    from ...node.client.detecting import Detected
     from ...node.settings.data_dir import DataDir
 
 
@@ -42,6 +45,22 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
         return await audit_image(client, image, trusted=trusted, keeper=keeper)
 
     return ask_node(api, data_dir, by_image)
+
+
+def detect_each(
+    given: Iterable[Path],
+    tell: Callable[[Detected], None],
+    *,
+    roots: bytes,
+    trustmarks: TrustMarkReader,
+    trust_network: str | None,
+    api: str,
+    data_dir: DataDir,
+) -> None:
+    """Check each image through the node at `api`, and pass each answer to `tell`."""
+    with node_client(api, data_dir, trust_network) as node:
+        for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
+            tell(item)
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:

@@ -10,7 +10,7 @@ from ..common.output import columns
 from .audit_rows import UNREADABLE, Row, shown, summary
 
 if TYPE_CHECKING:
-    from ..common.detecting import Detected
+    from ...node.client.detecting import Detected
 
 
 def detection_json(item: Detected) -> dict[str, Any]:

@@ -57,7 +57,8 @@ def detect(
     """
     from ...media.marks.certificates import read_roots
     from ...node.client.auditing.asked import holds_many
-    from ..common.detecting import Detected, detect_each
+    from ...node.client.detecting import Detected
+    from ..common.auditing import detect_each
     from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary
 
     roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))

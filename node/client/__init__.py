@@ -3,6 +3,7 @@
 Owns what other people's programs, and the commands, need of a node; nothing in the node uses it. Its parts:
 
     asynchronous, synchronous   the clients, in terms of tasks
+    detecting                   whether an image is marked or registered as AI-generated
     witnessing                  votes for checkpoints
     auditing                    what a node says, verified here
     submitting                  the outbox, delivery and the upload of images
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from .base.http import NodeBusy as NodeBusy
     from .base.http import NodeRefused as NodeRefused
     from .base.images import Registration as Registration
+    from .detecting import Detected as Detected
     from .keys import read_key as read_key
     from .submitting.submission import SubmissionReceipt as SubmissionReceipt
     from .synchronous import NodeClient as NodeClient
@@ -42,6 +44,7 @@ _PLACES = {
     "Audited": "auditing.many",
     "CheckFailedError": "base.errors",
     "ClientError": "base.errors",
+    "Detected": "detecting",
     "Event": "base.events",
     "NodeApi": "base.api",
     "NodeBusy": "base.http",

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 from ..settings.data_dir import DataDir
 from .auditing.asked import each_asked, read_digest
 from .auditing.audit import audit_hash, audit_image
-from .auditing.audited_image import AuditedImage, open_image, read_image
+from .auditing.audited_image import AuditedImage, open_image, read_image, read_image_file
 from .auditing.many import audit_each
 from .auditing.trust_store import Keeper, trusted_network
 from .base.access import api_token
@@ -27,10 +27,12 @@ from .base.api import NodeApi
 from .base.errors import CheckFailedError, UsageError
 from .base.events import follow
 from .base.threads import in_thread
+from .detecting import Detected, detect_images
 from .submitting.outbox import Outbox
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.audit import Audit
     from .auditing.many import Audited
@@ -129,6 +131,30 @@ class AsyncNodeClient:
         An image that cannot be read has its answer, too. While you work on one answer, the next image is read.
         """
         return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._keeper())
+
+    async def detect(
+        self, image: Path | bytes, *, roots: bytes = b"", trustmarks: TrustMarkReader | None = None
+    ) -> Detected:
+        """Check whether one image is marked or registered as AI-generated, and who says so.
+
+        `roots` are the certificates, in PEM, of the authorities whose C2PA signers you trust.
+        """
+        data = await in_thread(read_image_file, image) if isinstance(image, Path) else image
+        (found,) = [item async for item in self.detect_many([data], roots=roots, trustmarks=trustmarks)]
+        return replace(found, name=str(image)) if isinstance(image, Path) else found
+
+    def detect_many(
+        self,
+        images: Path | Iterable[Path | bytes],
+        *,
+        roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
+    ) -> AsyncGenerator[Detected, None]:
+        """Check folders, zip archives, files and bytes, and yield an answer for each image, readable or not."""
+        given = [images] if isinstance(images, Path) else images
+        return detect_images(
+            self.api, given, roots=roots, trustmarks=trustmarks, trusted=self._trusted, keeper=self._keeper()
+        )
 
     def _keeper(self) -> Keeper | None:
         """Return what is kept of the network that counts: in the data directory, or as long as this client."""

@@ -14,6 +14,7 @@ from .base.threads import LoopThread
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.audit import Audit
     from .auditing.many import Audited
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from .base.api import NodeApi
     from .base.events import Event
     from .base.images import Registration
+    from .detecting import Detected
     from .submitting.delivery import Progress
     from .submitting.submission import SubmissionReceipt
 
@@ -98,6 +100,22 @@ class NodeClient:
     def audit_many(self, images: Path | Iterable[Given]) -> Iterator[Audited]:
         """Audit one after another, and yield each answer; see `AsyncNodeClient.audit_many`."""
         yield from self._each(self._client.audit_many(images))
+
+    def detect(
+        self, image: Path | bytes, *, roots: bytes = b"", trustmarks: TrustMarkReader | None = None
+    ) -> Detected:
+        """Check whether one image is marked or registered as AI-generated; see `AsyncNodeClient.detect`."""
+        return self._run(self._client.detect(image, roots=roots, trustmarks=trustmarks))
+
+    def detect_many(
+        self,
+        images: Path | Iterable[Path | bytes],
+        *,
+        roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
+    ) -> Iterator[Detected]:
+        """Check one image after another, and yield each answer; see `AsyncNodeClient.detect_many`."""
+        yield from self._each(self._client.detect_many(images, roots=roots, trustmarks=trustmarks))
 
     def submit(
         self,

@@ -6,23 +6,22 @@ the same.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from ..errors import CommandError, ExitCode, UnreachableError, UsageError
-from .auditing import trusted_and_kept
+from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
+from .base.threads import in_thread
 
 if TYPE_CHECKING:
     from ...media.marks.detection import Detection, Heard
     from ...media.marks.trustmark_reader import TrustMarkReader
-    from ...node.client.auditing.audited_image import AuditedImage
-    from ...node.client.auditing.trust_store import Keeper
-    from ...node.client.base.api import NodeApi
-    from ...node.client.base.images import Registration
-    from ...node.settings.data_dir import DataDir
+    from .auditing.audited_image import AuditedImage
+    from .auditing.trust_store import Keeper
+    from .base.api import NodeApi
+    from .base.images import Registration
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,39 +34,33 @@ class Detected:
     error: str = ""
 
 
-def detect_each(
-    given: Iterable[Path],
-    tell: Callable[[Detected], None],
+async def detect_images(
+    client: NodeApi,
+    given: Iterable[Path | bytes],
     *,
     roots: bytes,
-    trustmarks: TrustMarkReader,
-    trust_network: str | None,
-    api: str,
-    data_dir: DataDir,
-) -> None:
-    """Ask about each picture and `tell` the answer; `roots` are certificates, in PEM, of authorities to trust."""
-    from ...node.client.base.access import ask_node
-    from ...node.client.base.threads import in_thread
-
-    trusted, keeper = trusted_and_kept(trust_network, data_dir)
-
-    async def run(client: NodeApi) -> None:
-        registry = _Registry(client, trusted, keeper)
-        pictures = _each_picture(given)
-        while (item := await in_thread(next, pictures, None)) is not None:
-            tell(await _detect(*item, roots=roots, trustmarks=trustmarks, registry=registry))
-
-    ask_node(api, data_dir, run)
+    trustmarks: TrustMarkReader | None,
+    trusted: bytes | None,
+    keeper: Keeper | None,
+) -> AsyncGenerator[Detected, None]:
+    """Check each image and yield the answer; `roots` are certificates, in PEM, of authorities to trust."""
+    registry = _Registry(client, trusted, keeper)
+    pictures = _each_picture(given)
+    while (item := await in_thread(next, pictures, None)) is not None:
+        yield await _detect(*item, roots=roots, trustmarks=trustmarks, registry=registry)
 
 
-def _each_picture(given: Iterable[Path]) -> Iterator[tuple[str, bytes | CommandError]]:
+def _each_picture(given: Iterable[Path | bytes]) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all pictures in a folder or archive, by the endings of their names."""
     from ...media.pixels.picture import SUFFIXES
-    from ...node.client.auditing.asked import OTHER_SUFFIXES, holds_many
-    from ...node.client.batch.opened import open_source
+    from .auditing.asked import OTHER_SUFFIXES, holds_many
+    from .batch.opened import open_source
 
     endings = SUFFIXES | OTHER_SUFFIXES
     for path in given:
+        if isinstance(path, bytes):
+            yield "image", path
+            continue
         is_one = not holds_many(path)
         try:
             with open_source(path) as source:
@@ -101,7 +94,7 @@ class _Registry:
 
         found: Sequence[Registration] = ()
         if code is not None and not self.silence:
-            with suppress(CommandError):
+            with suppress(ClientError):
                 found = await self._client.watermarked(code)
         for item in found:
             if item.batch is not None:
@@ -113,13 +106,13 @@ class _Registry:
         """Return what it says of pixels and look."""
         from ...consensus.audit.outcome import Result
         from ...media.marks.detection import hear_no_registry, hear_registry
-        from ...node.client.auditing.audit import audit_image
+        from .auditing.audit import audit_image
 
         if self.silence:
             return hear_no_registry(self.silence)
         try:
             audit = await audit_image(self._client, image, trusted=self._trusted, keeper=self._keeper)
-        except CommandError as error:
+        except ClientError as error:
             if isinstance(error, UnreachableError):
                 self.silence = error.diagnostics()
             return hear_no_registry(error.diagnostics())
@@ -129,29 +122,28 @@ class _Registry:
 
 async def _detect(
     name: str,
-    data: bytes | CommandError,
+    data: bytes | ClientError,
     *,
     roots: bytes,
-    trustmarks: TrustMarkReader,
+    trustmarks: TrustMarkReader | None,
     registry: _Registry,
 ) -> Detected:
     from ...media.marks.detection import Finding, conclude
     from ...media.marks.signals import hear_marks
     from ...media.watermark import read
-    from ...node.client.auditing.audited_image import read_image
-    from ...node.client.base.threads import in_thread
+    from .auditing.audited_image import read_image
 
     try:
-        if isinstance(data, CommandError):
+        if isinstance(data, ClientError):
             raise data
         image = await in_thread(read_image, data, name)
-    except CommandError as error:
+    except ClientError as error:
         return Detected(name=name, found=None, exit_code=ExitCode.USAGE, error=error.diagnostics())
     marks = await in_thread(hear_marks, data, roots=roots)
     watermark = None if image.pixels is None else await in_thread(read, image.pixels)
     pixels, look = await registry.hear(image)
     named, is_trustmark = None if watermark is None else watermark.code, False
-    if watermark is None and image.pixels is not None:
+    if watermark is None and image.pixels is not None and trustmarks is not None:
         named, is_trustmark = await in_thread(trustmarks.read, image.pixels), True
     hidden = await registry.hear_watermark(named, is_exact=pixels.sure is not None, is_trustmark=is_trustmark)
     found = conclude((*marks, hidden, pixels, look))
