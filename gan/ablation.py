@@ -14,13 +14,14 @@ from typing import Final
 
 import numpy as np
 
+from ..media.files.writing import write_atomically
 from .clusters.clustering import Clustering, ClusteringOptions, cluster_images
 from .clusters.feature_space import Floats
 from .clusters.kmeans import Backend, find_centroids, nearest_centroids
 from .clusters.quality import measure_quality
 from .data.datasets import FaceSet, Pixels, split_by_identity
 from .device import Device
-from .documents import canonical_json, write_atomically
+from .documents import canonical_json
 from .errors import ConfigError
 from .faces.generation import Renderer
 from .metrics.extractors import FeatureNetwork

@@ -23,7 +23,8 @@ from ..consensus.payloads import (
     MAX_VALUE_BYTES,
     Stage,
 )
-from .documents import DOCUMENT_BYTES_MAX, canonical_json, read_bounded, write_atomically
+from ..media.files.writing import write_atomically
+from .documents import DOCUMENT_BYTES_MAX, canonical_json, read_bounded
 from .errors import StageError
 
 STAGE_FILE = "stage.json"

@@ -56,3 +56,9 @@ class MarkError(ExplainedError):
 
 class CertificateError(MarkError):
     """A certificate, or its key, cannot sign marks."""
+
+
+class TargetExistsError(MarkError):
+    """A marked copy would replace another file."""
+
+    exit_code = REFUSED

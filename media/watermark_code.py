@@ -25,6 +25,8 @@ COMMITMENT_BYTES: Final = 4
 
 NUMBERING_FILE: Final = "facechain-watermarks.json"
 NUMBERING_FORMAT: Final = "facechain-watermarks-1"
+NUMBERING_BYTES_MAX: Final = 2**28
+"""Two million names of a hundred letters each."""
 NUMBERS: Final = range(2**32)
 
 

@@ -332,7 +332,17 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "cli.client": {"NodeClient": "NodeApi"},
     "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},
     "cli.common.watermarking": {"TrustMarkReader": "media.marks.trustmark_reader:TrustMarkReader"},
+    "cli.common.marking": {
+        "FILE_BYTES_MAX": "media.marks.marker_files:FILE_BYTES_MAX",
+        "read_pem": "media.marks.marker_files:read_pem",
+    },
     "cli.header_chain": {"ProofClient": "NodeApi"},
+    "cli.marks.mark": {
+        "FOUND": "media.marks.marked_files:FOUND",
+        "MARKED": "media.marks.marked_files:MARKED",
+        "MARKED_GROWTH_MAX": "media.marks.marked_files:MARKED_GROWTH_MAX",
+    },
+    "gan.documents": {"write_atomically": "media.files.writing:write_atomically"},
     "gan.errors": {
         "CertificateError": "media.errors:CertificateError",
         "GOT_CHARACTERS_MAX": "media.errors:GOT_CHARACTERS_MAX",

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 CHAIN_FILE: Final = "chain.pem"
 KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
-FILE_BYTES_MAX: Final = 2**20
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 
@@ -76,34 +75,26 @@ def open_marker(
     Raises:
         CertificateError: says what is missing.
     """
-    import c2pa  # noqa: F401 - named as missing before anything is read
-    import iscc_lib  # noqa: F401 - same
-
-    from ...media.marks.certificates import read_certificates, read_key
-    from ...media.marks.marker import Marker
-    from ...media.marks.signing import open_signer
-    from ...media.marks.watermarking import OWN
+    from ...media.marks import marker_files
     from ...node.keys.private_files import read_private_file
 
     chain, key_file = _files(options, data_dir)
-    certificates = read_certificates(read_pem(chain), str(chain))
-    key = None
-    if key_file is not None:
-        key = read_key(read_private_file(key_file, max_bytes=FILE_BYTES_MAX), certificates, str(key_file))
     try:
         command = shlex.split(options.sign_command or "")
     except ValueError as error:
         raise UsageError(
             "option --sign-command", expected="words as a shell takes them", got=str(error)
         ) from error
-    with open_signer(certificates, key=key, command=command, time_stamp_url=options.time_stamp) as signer:
-        yield Marker(signer, origin, watermarks or OWN)
-
-
-def read_pem(path: Path) -> bytes:
-    """Return a file of certificates, or the beginning of a file that is too long to be one."""
-    with path.open("rb") as file:
-        return file.read(FILE_BYTES_MAX)
+    with marker_files.open_marker(
+        chain,
+        key_file,
+        sign_command=command,
+        time_stamp_url=options.time_stamp,
+        origin=origin,
+        watermarks=watermarks,
+        read_key_file=lambda path: read_private_file(path, max_bytes=marker_files.FILE_BYTES_MAX),
+    ) as marker:
+        yield marker
 
 
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:

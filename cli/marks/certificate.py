@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.marking import CHAIN_FILE, KEY_FILE, ROOT_FILE, read_pem
+from ...media.marks.marker_files import read_pem
+from ..common.marking import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, facts, say
 

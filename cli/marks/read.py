@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import click
 
+from ...media.marks.marker_files import read_pem
 from ...media.marks.trustmark_reader import TrustMarkReader
-from ..common.marking import read_pem
 from ..common.options import examples, json_option
 from ..common.output import emit, facts, say
 from ..common.watermarking import trustmark_models_option

@@ -89,9 +89,9 @@ def report(
     One HTML file with everything inside: it opens without a network and prints. What was not measured is named with the
     command that measures it.
     """
-    from ...gan.documents import write_atomically
     from ...gan.report.collect import Sources, gather
     from ...gan.report.page import render
+    from ...media.files.writing import write_atomically
 
     sources = Sources(
         run=run,

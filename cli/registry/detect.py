@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...media.marks.marker_files import read_pem
 from ...media.marks.trustmark_reader import TrustMarkReader
-from ..common.marking import read_pem
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_options
 from ..common.output import emit, say
 from ..common.watermarking import trustmark_models_option

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import numpy as np
 
+from ...media.files.writing import write_atomically
 from ..data.datasets import Pixels
-from ..documents import write_atomically
 from ..errors import MissingPackageError
 from ..faces.sheets import captioned_sheet
 from ..model.latents import derive_seed

@@ -16,8 +16,9 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ...media.files.writing import write_atomically
 from ..data.datasets import MAX_IMAGES
-from ..documents import canonical_json, write_atomically
+from ..documents import canonical_json
 from ..errors import DatasetError
 from .classes import CLASSES
 

@@ -15,9 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from ...media.files.writing import write_atomically
 from ..data.known import FILES, differences
 from ..device import Device
-from ..documents import canonical_json, read_document, write_atomically
+from ..documents import canonical_json, read_document
 from ..errors import ConfigError, DatasetError
 from ..model.checkpoints import (
     STATE_FILE,

@@ -23,9 +23,10 @@ import torch
 from PIL import Image
 
 from ...consensus.latent import MAX_INDEX
+from ...media.files.writing import write_atomically
 from ..data.datasets import HALF_RANGE, Pixels
 from ..device import Device
-from ..documents import canonical_json, write_atomically
+from ..documents import canonical_json
 from ..errors import ConfigError
 from ..model.checkpoints import LoadedGenerator
 from ..model.latents import latent_batch

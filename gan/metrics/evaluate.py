@@ -10,9 +10,10 @@ from pathlib import Path
 import numpy as np
 
 from ...consensus.kinds import StageType
+from ...media.files.writing import write_atomically
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
 from ..device import Device
-from ..documents import canonical_json, write_atomically
+from ..documents import canonical_json
 from ..errors import CheckpointError, DatasetError
 from ..faces.generation import Renderer
 from ..model.checkpoints import LoadedGenerator, load_state, newest_state, state_tensors

@@ -27,10 +27,11 @@ import torch
 from PIL import Image
 
 from ...consensus.kinds import StageType
+from ...media.files.writing import write_atomically
 from ..data.datasets import RESIZER, FaceSet, Pixels, split_by_identity
 from ..data.known import FILES, differences, find_fault
 from ..device import Device
-from ..documents import canonical_json, read_document, write_atomically
+from ..documents import canonical_json, read_document
 from ..errors import ConfigError, PrivacyError
 from ..faces.generation import quantize
 from ..faces.sheets import sample_grid

@@ -2,3 +2,22 @@
 
 Nothing here fetches what a picture names. What is not the owner's to say, such as a key on disk, is handed in.
 """
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from .manifest import Origin
+    from .marked_files import mark_files
+    from .marker_files import open_marker
+
+__all__ = ("Origin", "mark_files", "open_marker")
+
+_MODULES: Final = {"Origin": "manifest", "mark_files": "marked_files", "open_marker": "marker_files"}
+
+
+def __getattr__(name: str) -> object:
+    """Import a name on first use, so that a node reads manifests without loading what marking needs."""
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f".{_MODULES[name]}", __name__), name)

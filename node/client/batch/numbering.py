@@ -8,15 +8,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import count
 from pathlib import Path
-from typing import Final
 
 from ....consensus.base.errors import DecodeError
-from ....media.watermark_code import NUMBERING_FILE, Numbering
+from ....media.watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering
 from .listed import ListedImages
 from .source import BatchRejected, Source
-
-NUMBERING_BYTES_MAX: Final = 2**28
-"""Two million names of a hundred letters each."""
 
 
 def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
