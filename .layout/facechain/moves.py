@@ -349,6 +349,16 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "MarkError": "media.errors:MarkError",
         "USAGE": "media.errors:USAGE",
     },
+    "media.pixels.picture": {
+        "BMP": "media.files.formats:BMP",
+        "BRAND_BYTES": "media.files.formats:BRAND_BYTES",
+        "Format": "media.files.formats:Format",
+        "GIF": "media.files.formats:GIF",
+        "JPEG": "media.files.formats:JPEG",
+        "PHOTOGRAPHS": "media.files.formats:PHOTOGRAPHS",
+        "SUFFIXES": "media.files.formats:SUFFIXES",
+        "WEBP": "media.files.formats:WEBP",
+    },
 }
 """Single names that a module no longer defines, by the module's present path or its path in `PARTED`.
 

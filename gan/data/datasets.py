@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from ...media.files.archive import ARCHIVE_SUFFIX, MAX_NESTED_BYTES, MAX_NESTING
-from ...media.pixels.picture import SUFFIXES
+from ...media.files.formats import SUFFIXES
 from ..errors import DatasetError
 from .census import Census
 from .files import MAX_ENTRY_BYTES, list_files

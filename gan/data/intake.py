@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 from PIL import Image
 
-from ...media.pixels.picture import PHOTOGRAPHS, SUFFIXES
+from ...media.files.formats import PHOTOGRAPHS, SUFFIXES
 from ..errors import DatasetError
 from .census import COPY, Census
 from .files import File

@@ -17,7 +17,8 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
-from ..pixels.picture import AVIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of, open_picture
+from ..files.formats import AVIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..pixels.picture import open_picture
 from .cbor import read_cbor
 
 FINGERPRINT: Final = "io.iscc.v0"

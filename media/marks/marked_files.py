@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from ..errors import MarkError, TargetExistsError
+from ..files.formats import SUFFIXES
 from ..files.writing import write_atomically
 from ..pixels.image import MAX_FILE_BYTES
-from ..pixels.picture import SUFFIXES
 from ..watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering
 from .marker import Marker
 

@@ -11,8 +11,8 @@ import json
 from typing import Final
 
 from ..errors import MarkError
+from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 from ..pixels.image import Pixels, decode_image
-from ..pixels.picture import AVIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 from .manifest import EARLIER, REGISTRATION, UNMARKED, Origin, define_manifest, describe_registration
 from .signing import Signer
 from .source_field import add_source

@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from ..errors import MarkError
-from ..pixels.picture import JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..files.formats import JPEG, PNG, TIFF, WEBP, Format, format_of
 
 PNG_KEYWORD: Final = b"XML:com.adobe.xmp\0"
 JPEG_NAME: Final = b"http://ns.adobe.com/xap/1.0/\0"

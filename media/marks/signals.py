@@ -9,7 +9,8 @@ from __future__ import annotations
 from importlib.util import find_spec
 
 from ..errors import MarkError
-from ..pixels.picture import PictureUnreadable, format_of
+from ..files.formats import format_of
+from ..pixels.picture import PictureUnreadable
 from .detection import Heard, hear_field, hear_manifest, hear_unchecked
 from .reading import read_marks
 from .stores import READABLE

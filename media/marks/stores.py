@@ -14,7 +14,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from ..errors import MarkError
-from ..pixels.picture import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
+from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 
 READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
 """Pictures that may hold a manifest."""

@@ -13,8 +13,9 @@ from typing import Any, Final
 
 from PIL import Image
 
+from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..pixels.image import AS_STORED, decode_image, is_lossy
-from ..pixels.picture import AVIF, JPEG, ORIENTATION, PNG, TIFF, WEBP, Format, format_of, open_picture
+from ..pixels.picture import ORIENTATION, open_picture
 from .packets import put_packet
 from .source_type import read_packet
 from .watermarking import OWN, Watermarks

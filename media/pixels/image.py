@@ -17,23 +17,9 @@ from typing import TYPE_CHECKING
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.base.hashing import sha256, tagged_hash
-from .picture import (
-    AVIF,
-    GIF,
-    HEIC,
-    JPEG,
-    PHOTOGRAPHS,
-    PNG,
-    WEBP,
-    Format,
-    PictureUnreadable,
-    describe_bytes,
-    eight_bits,
-    format_of,
-    open_picture,
-    to_rgb,
-    turn_upright,
-)
+from ..files import formats
+from ..files.formats import AVIF, GIF, HEIC, JPEG, PHOTOGRAPHS, PNG, WEBP, Format, describe_bytes, format_of
+from .picture import PictureUnreadable, eight_bits, open_picture, to_rgb, turn_upright
 
 if TYPE_CHECKING:
     from PIL.Image import Image
@@ -41,7 +27,7 @@ if TYPE_CHECKING:
 
 MAX_SIDE_PIXELS = 8_192
 MAX_PIXELS = 16_777_216
-MAX_FILE_BYTES = 67_108_864
+MAX_FILE_BYTES = formats.MAX_FILE_BYTES
 PIXEL_HASH_TAG = "facechain/pixels/v1"
 
 PNG_SIGNATURE = b"\x89PNG\r\n\x1a\n"

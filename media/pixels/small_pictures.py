@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from ..files.formats import PNG
 from .image import Pixels
 from .perceptual import perceptual_hashes
-from .picture import PNG
 from .plain_png import decode_alike
 
 

@@ -52,7 +52,7 @@ async def detect_images(
 
 def _each_picture(given: Iterable[Path | bytes]) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all pictures in a folder or archive, by the endings of their names."""
-    from ...media.pixels.picture import SUFFIXES
+    from ...media.files.formats import SUFFIXES
     from .auditing.asked import OTHER_SUFFIXES, holds_many
     from .batch.opened import open_source
 

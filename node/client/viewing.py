@@ -163,8 +163,8 @@ async def _open_image(client: NodeApi, batch: SealedBatch, key: bytes, number: i
 def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
     """Open one file and hold it against its record."""
     from ...consensus.base.hashing import sha256
+    from ...media.files.formats import format_of
     from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
-    from ...media.pixels.picture import format_of
     from ..keys.sealed_files import SealedFileInvalid, unseal
 
     fault = None

@@ -33,10 +33,10 @@ from facechain.consensus.state import ProposalEntry, RoleEntry, StageEntry
 from facechain.consensus.statement import Statement, StatementHeader
 from facechain.consensus.upgrade import Schedule
 from facechain.consensus.work import bits_to_target, target_to_bits
+from facechain.media.files.formats import PNG_SIGNATURE
 from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
 from facechain.media.pixels.image import ImageRejected, decode_for_look, decode_image, pixel_hash
 from facechain.media.pixels.perceptual import perceptual_hash
-from facechain.media.pixels.picture import PNG_SIGNATURE
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis
 from support.manifests import UNIT, binding, store
 from support.statements import sample_payloads

@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from ....consensus.base.hashing import sha256
+from ....media.files.formats import format_of
 from ....media.pixels.image import decode_image
-from ....media.pixels.picture import format_of
 from ....media.pixels.plain_png import is_plain
 from ...keys.sealed_files import MAGIC, is_sealed
 from ...pictures.fetched import FetchedImages

@@ -316,7 +316,7 @@ class NodeApi(Connection):
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
         """Return the names of the C2PA manifests of the registered images that a picture is a copy of, likeliest first."""
-        from ....media.pixels.picture import format_of
+        from ....media.files.formats import format_of
 
         found = format_of(picture)
         media = "image/*" if found is None else found.media_type

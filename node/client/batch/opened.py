@@ -13,8 +13,8 @@ from tempfile import SpooledTemporaryFile
 from typing import IO, Final
 
 from ....media.files.archive import MAX_NESTED_BYTES, MAX_NESTING, NESTED_MEMORY_BYTES, is_archive_name
+from ....media.files.formats import describe_bytes, format_of
 from ....media.pixels.image import MAX_FILE_BYTES
-from ....media.pixels.picture import describe_bytes, format_of
 from .listed import ListedImages
 from .source import (
     HEAD_BYTES,

@@ -13,7 +13,7 @@ from pathlib import Path
 from posixpath import splitext
 from typing import Final
 
-from ....media.pixels.picture import GIF, SUFFIXES, format_of
+from ....media.files.formats import GIF, SUFFIXES, format_of
 from .examining import ImageFacts
 from .images import Progress, examine_each
 from .opened import NestedSource

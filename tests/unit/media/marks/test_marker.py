@@ -10,12 +10,13 @@ import pytest
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.media.errors import MarkError
+from facechain.media.files.formats import format_of
 from facechain.media.marks.reading import read_marks
 from facechain.media.marks.source_field import TRAINED
 from facechain.media.marks.source_type import read_source
 from facechain.media.marks.stores import open_context
 from facechain.media.pixels.image import decode_image, pixel_hash
-from facechain.media.pixels.picture import format_of, open_picture
+from facechain.media.pixels.picture import open_picture
 from support.marking import ORIGIN, Listener, chain, marker, picture, time_stamps
 
 FORMATS = {

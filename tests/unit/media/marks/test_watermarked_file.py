@@ -5,11 +5,12 @@ import io
 import pytest
 from PIL import Image, ImageCms
 
+from facechain.media.files.formats import format_of
 from facechain.media.marks.marker import MARKABLE
 from facechain.media.marks.source_type import read_packet
 from facechain.media.marks.watermarked_file import SAVING, watermark_file
 from facechain.media.pixels.image import decode_image, is_lossy
-from facechain.media.pixels.picture import ORIENTATION, format_of, open_picture
+from facechain.media.pixels.picture import ORIENTATION, open_picture
 from facechain.media.watermark.reading import read_whole
 from support.portrait import make_portrait, picture_of
 
