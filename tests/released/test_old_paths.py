@@ -1,7 +1,6 @@
-"""Programs that import modules by the paths of 0.1.0 get the modules that lie elsewhere now."""
+"""Programs that import modules by the paths of a release get the modules that lie elsewhere now."""
 
 import importlib
-import json
 import pickle
 import subprocess
 import sys
@@ -10,19 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from facechain.old_paths import DISSOLVED, FOLDERS, MOVED, PARTED, new_path
-from released.records import SURFACE
+from facechain.old_paths import DISSOLVED, FOLDERS, MOVED, PARTED, RENAMED, new_path
+from released.records import RELEASES, read_record
 
 ROOT = Path(__file__).parents[2]
-RECORDED = {
-    path.removeprefix("facechain."): names
-    for path, names in json.loads(SURFACE.read_text("utf-8"))["modules"].items()
-    if path != "facechain"
-}
+SURFACES = [read_record(release, "surface.json")["modules"] for release in RELEASES]
+RECORDED = {path.removeprefix("facechain.") for modules in SURFACES for path in modules} - {"facechain"}
 
 
 def lies_at(path: str) -> bool:
-    file = ROOT / path.replace(".", "/")
+    file = ROOT / ".layout" / "facechain" / path.replace(".", "/")
     return file.with_suffix(".py").exists() or (file / "__init__.py").exists()
 
 
@@ -42,13 +38,16 @@ def test_the_table_leads_to_modules_and_hides_none() -> None:
 def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> None:
     for path in FOLDERS:
         files = {file.stem for file in (ROOT / path.replace(".", "/")).glob("*.py")}
-        assert files.isdisjoint(RECORDED[path]), path
+        assert all(files.isdisjoint(modules[f"facechain.{path}"]) for modules in SURFACES), path
 
 
 @pytest.mark.parametrize(
     "old, new",
     [
         ("node.chainstate", "node.chain.state"),
+        ("consensus.image", "media.pixels.image"),
+        ("consensus.watermark.reading", "media.watermark.reading"),
+        ("gan.marks.watermark", "media.watermark.embedding"),
         ("node.runs", "node.store.record_runs"),
         ("node.runs.table", "node.store.record_runs.table"),
         ("node.protocol.peer_book", "node.peers.rules.book"),
@@ -75,6 +74,32 @@ def test_a_module_that_was_parted_has_the_names_of_its_parts() -> None:
     from facechain.cli.producer import generate as old
 
     assert old is generate
+
+
+def test_a_dissolved_package_still_gives_its_modules() -> None:
+    from facechain.gan.marks import watermark
+    from facechain.media.watermark import embedding
+
+    assert watermark is embedding
+
+
+def test_every_single_name_leads_somewhere() -> None:
+    for path, names in RENAMED.items():
+        assert lies_at(path) or path in PARTED, path
+        module = importlib.import_module(f"facechain.{path}")
+        assert [name for name in names if not hasattr(module, name)] == [], path
+
+
+def test_a_name_that_moved_is_imported_from_its_old_module() -> None:
+    from facechain.gan import errors
+    from facechain.media.errors import MarkError
+
+    names = {}
+    exec("from facechain.gan.errors import *", names)
+    assert errors.MarkError is names["MarkError"] is MarkError
+    assert names["DatasetError"] is errors.DatasetError
+    assert issubclass(MarkError, errors.ProducerError)
+    assert not hasattr(errors, "nothing")
 
 
 def test_errors_of_the_client_are_caught_by_their_old_names() -> None:

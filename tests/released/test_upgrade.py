@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from pathlib import Path
 
@@ -15,12 +16,17 @@ from facechain.node.chain.state import ChainState
 from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import read_genesis
 from facechain.node.store.lmdb_store import LmdbStore
-from released.installed import PASSPHRASE, unpack
+from released.check import PASSPHRASE, unpack
+from released.records import RELEASES
 from support.chain import solve
 
 
 async def test_a_stored_chain_goes_over_to_version_2(tmp_path: Path) -> None:
-    unpack(tmp_path)
+    mask = os.umask(0o077)
+    try:
+        unpack(RELEASES["7d22a30"], tmp_path)
+    finally:
+        os.umask(mask)
     genesis = read_genesis(tmp_path / "node-1" / "genesis.json")
     with LmdbStore.open(tmp_path / "node-1" / "store") as store:
         chain, now_ms = ChainState.open(store, genesis), time.time_ns() // 1_000_000

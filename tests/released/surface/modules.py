@@ -87,7 +87,9 @@ def compare_modules(recorded: Entries, losses: Losses) -> list[str]:
             owner = getattr(module, outer, None) if outer else module
             if owner is None:
                 continue  # the class itself is named
-            if not hasattr(owner, inner) and inner not in getattr(owner, "__dataclass_fields__", {}):
+            # dir() also lists the descriptors that answer only for an instance.
+            members = (*dir(owner), *getattr(owner, "__dataclass_fields__", {})) if outer else ()
+            if not hasattr(owner, inner) and inner not in members:
                 losses["names"].append(f"{path}.{name}: gone")
             elif old and (new := signature(owner, inner)):
                 losses["parameters"] += [f"{path}.{name}, {text}" for text in lost_calls(old, new)]

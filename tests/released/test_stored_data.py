@@ -1,0 +1,56 @@
+"""What each release stored still opens, and commands and routes answer about it as recorded."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from released import check
+from released.records import RELEASES, read_record
+
+RECORDED = {"verdict": "verified", "claims": [{"height": 4}]}
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("release", RELEASES)
+def test_every_recorded_answer_is_given(environment: Path, release: str) -> None:
+    done = subprocess.run(
+        [sys.executable, check.__file__, RELEASES[release], environment / "bin" / "facechain"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.stdout, done.stderr
+    *lines, summary = done.stdout.splitlines()
+    assert [line for line in lines if line.startswith("FAILED")] == []
+    assert (done.returncode, json.loads(summary)["failed"]) == (0, 0)
+    expected = read_record(release, "expected.json")
+    tracks = (expected["routes"], *expected["commands"].values(), *expected["beside"].values())
+    assert [step["name"] for steps in tracks for step in steps if step["name"] not in done.stdout] == []
+
+
+def test_both_releases_have_a_record() -> None:
+    assert {"7d22a30", "a9bab1c"} <= set(RELEASES)
+
+
+def test_an_answer_may_have_more_fields() -> None:
+    assert not check.difference(
+        RECORDED, {"verdict": "verified", "claims": [{"height": 4, "by": "a"}], "new": 1}
+    )
+
+
+def test_a_difference_is_named_by_its_place() -> None:
+    assert check.difference(RECORDED, {"claims": []}) == "answer: gone: verdict"
+    assert check.difference(RECORDED, {**RECORDED, "claims": [{"height": 5}]}).startswith(
+        "answer.claims[0].height"
+    )
+
+
+def test_fields_may_become_null_but_not_go_or_change_their_type() -> None:
+    recorded = {"a": "text", "b": "text", "c": "number", "d": None}
+    assert (
+        check.narrower(recorded, {"a": None, "b": "number", "d": "text"})
+        == "fields gone: ['c'], of another type: ['b']"
+    )
