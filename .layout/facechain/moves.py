@@ -16,6 +16,7 @@ MOVED: Final[dict[str, str]] = {
     "cli.checkpoint": "cli.rights.checkpoint",
     "cli.cluster": "cli.production.cluster",
     "cli.common.network_presets": "node.settings.network_presets",
+    "cli.common.registrar": "node.registrar",
     "cli.compliance": "cli.marks.compliance",
     "cli.db": "cli.operate.db",
     "cli.delivery": "node.client.submitting.delivery",

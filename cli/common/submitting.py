@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,8 +18,10 @@ from .output import say
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...node.client.base.api import NodeApi
     from ...node.client.batch.folder import BatchFolder
     from ...node.client.submitting.outbox import Group, Outbox
+    from ...node.client.submitting.sequence import Submitter
     from ...node.client.submitting.submission import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
 
@@ -67,40 +69,29 @@ def submit_batch_folder(
         BatchRejected: the batch is not what it should be.
         CommandError: as in the exit codes of the command; the batch is then in the outbox.
     """
-    from ...node.client.batch.sealing import sealed_records
     from ...node.client.submitting.authoring import known_network
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.submission import make_draft
 
     with bars() as progress:
         folder = read_folder(path, progress, skip_damaged=skip_damaged)
-        author = open_key(target.data_dir, key, target.passphrases) if encrypt else None
-        records = folder.records
-        if author is not None:
-            records = sealed_records(folder, author)
-        draft = make_draft(
-            folder,
-            author=ledger_key_info(target.data_dir, key).public,
-            network=known_network(target.data_dir),
-            key=key,
-            private=private,
-            wait=wait,
-            with_objects=with_objects,
-            sealed=encrypt,
-        )
-        outbox = Outbox.of(target.data_dir)
-        group = outbox.keep(draft, records, folder.looks)
-        return deliver(
+        opened = open_key(target.data_dir, key, target.passphrases) if encrypt else None
+        author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
+        return _run(
+            lambda submitter: submitter.submit(
+                folder,
+                author=author,
+                network=network,
+                key_name=key,
+                wait=wait,
+                private=private,
+                encrypt=encrypt,
+                upload=with_objects,
+            ),
             target,
-            outbox,
-            group,
-            key=key,
-            wait=wait,
-            folder=folder,
-            with_objects=with_objects,
+            Outbox.of(target.data_dir),
+            key=opened or key,
             progress=progress,
             on_receipt=on_receipt,
-            author=author,
         )
 
 
@@ -135,44 +126,55 @@ def deliver(
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
     """Take a batch from the outbox to the node; see `submit_batch_folder`. `author`: the key, where it is open already."""
-    from ...node.client.base.access import ask_node
-    from ...node.client.base.api import NodeApi
-    from ...node.client.submitting.delivery import Delivery, kept_in_outbox
+    return _run(
+        lambda submitter: submitter.deliver(group, wait=wait, folder=folder, upload=with_objects),
+        target,
+        outbox,
+        key=author or key,
+        progress=progress,
+        on_receipt=on_receipt,
+    )
 
-    started: list[Delivery] = []
+
+def _run(
+    task: Callable[[Submitter], Awaitable[SubmissionReceipt]],
+    target: Target,
+    outbox: Outbox,
+    *,
+    key: LedgerKey | str,
+    progress: Progress,
+    on_receipt: Callable[[SubmissionReceipt], object],
+) -> SubmissionReceipt:
+    """Run a task with the submitter that the options describe, and report its receipt. `key` is open, or a name."""
+    from ...node.client.base.access import ask_node
+    from ...node.client.submitting.delivery import kept_in_outbox
+    from ...node.client.submitting.sequence import Submitter
 
     def open_author() -> LedgerKey:
-        if author is not None:
-            return author
         if not key:
             raise UsageError(
                 "option --key", expected="the key of a batch that a program submitted", got="none"
             )
-        return open_key(target.data_dir, key, target.passphrases)
+        return open_key(target.data_dir, key, target.passphrases) if isinstance(key, str) else key
 
-    async def run(client: NodeApi) -> SubmissionReceipt:
-        delivery = Delivery(
-            client,
-            outbox,
-            group,
+    def report_failure(error: CommandError, receipt: SubmissionReceipt | None) -> None:
+        kept_in_outbox(error)
+        if receipt is not None:
+            progress("", 1, 1)
+            on_receipt(receipt)
+
+    def run(client: NodeApi) -> Awaitable[SubmissionReceipt]:
+        submitter = Submitter(
+            client=client,
+            outbox=outbox,
             open_key=open_author,
             timeout_seconds=target.timeout,
-            folder=folder,
-            with_objects=with_objects,
             on_progress=progress,
+            on_failure=report_failure,
         )
-        started.append(delivery)
-        return await delivery.run(wait=wait)
+        return task(submitter)
 
-    with group.locked():
-        try:
-            receipt = ask_node(target.api, target.data_dir, run)
-        except CommandError as error:
-            known = started[0].receipt if started else None
-            if known is not None and any(item.id is not None for item in known.parts):
-                progress("", 1, 1)
-                on_receipt(known)
-            raise kept_in_outbox(error) from error.__cause__
+    receipt = ask_node(target.api, target.data_dir, run)
     on_receipt(receipt)
     return receipt
 

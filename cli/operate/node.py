@@ -89,8 +89,8 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
+    from ...node.registrar import register
     from ...node.run import run_node
-    from ..common.registrar import register
 
     config.layout.create()
     genesis = _genesis(config)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -138,16 +138,14 @@ def submit(
 def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) -> None:
     """Deliver every group that is not finished; the first failure is raised after all were tried."""
     from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.sequence import unfinished
 
     outbox = Outbox.of(target.data_dir)
     receipts: list[SubmissionReceipt] = []
     failures: list[CommandError] = []
     with bars() as progress:
-        for group in outbox.groups():
+        for group, wanted in unfinished(outbox, wait):
             draft = group.draft()
-            wanted = max(wait, draft.wait)
-            if _is_finished(group.receipt(), wanted):
-                continue
             try:
                 receipt = deliver(
                     target,
@@ -171,10 +169,6 @@ def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) ->
         say(f"error: {other.diagnostics()}")
     if failures:
         raise failures[0]
-
-
-def _is_finished(receipt: dict[str, Any] | None, wait: int) -> bool:
-    return bool(receipt and receipt["complete"] and receipt["confirmations"] >= max(wait, 1))
 
 
 def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool, as_json: bool) -> None:

@@ -196,36 +196,25 @@ class AsyncNodeClient:
             skip_damaged: go without images of a folder that cannot be registered; the receipt names them.
             on_progress: called with the step, what is done and how much there is; in another thread while images are read.
         """
-        from .batch.sealing import sealed_records
-        from .submitting.delivery import Delivery
-        from .submitting.submission import make_draft
+        from .submitting.sequence import Submitter
 
         folder = await in_thread(_read_batch, images, on_progress, skip_damaged)
-        draft = make_draft(
+        submitter = Submitter(
+            client=self.api,
+            outbox=self._outbox(),
+            open_key=lambda: key,
+            timeout_seconds=timeout_seconds,
+            on_progress=on_progress,
+        )
+        return await submitter.submit(
             folder,
             author=key.public,
             network=self._trusted,
-            key="",
-            private=private,
             wait=wait,
-            with_objects=upload,
-            sealed=encrypt,
+            private=private,
+            encrypt=encrypt,
+            upload=upload,
         )
-        outbox = self._outbox()
-        records = await in_thread(sealed_records, folder, key) if encrypt else folder.records
-        group = await in_thread(outbox.keep, draft, records, folder.looks)
-        with group.locked():
-            delivery = Delivery(
-                self.api,
-                outbox,
-                group,
-                open_key=lambda: key,
-                timeout_seconds=timeout_seconds,
-                folder=folder,
-                with_objects=upload,
-                on_progress=on_progress,
-            )
-            return await delivery.run(wait=wait)
 
     def _outbox(self) -> Outbox:
         """Return the data directory's outbox, or one that goes with this client."""

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from facechain.cli.common import registrar
-from facechain.cli.common.registrar import register
 from facechain.cli.main import run
 from facechain.node.api.auth.tokens import Scope, Tokens
 from facechain.node.api.handlers import image_handlers
+from facechain.node.registrar import register
 from support.api import Served, serve
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis

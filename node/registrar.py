@@ -2,6 +2,8 @@
 
 Owns the limits of an archive that a program sends, and what the API answers when a picture is refused. The client library
 makes the batch and speaks to the node, so a picture is read, signed and handed in the same way everywhere.
+
+This is the only part of a node that imports the client library. Whoever starts a node hands it `register`.
 """
 
 from __future__ import annotations
@@ -11,17 +13,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from ...media.files.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
-from ...node.api.base.limits import RETRY_AFTER_SECONDS
-from ...node.api.base.problems import RULE_STATUS, ApiProblem
-from ...node.client.asynchronous import AsyncNodeClient
-from ...node.client.base.errors import ClientError, UsageError
-from ...node.client.base.http import NodeRefused
-from ...node.client.base.threads import in_thread
-from ...node.client.batch.opened import ARCHIVE_STARTS
+from ..media.files.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
+from .api.base.limits import RETRY_AFTER_SECONDS
+from .api.base.problems import RULE_STATUS, ApiProblem
+from .client.asynchronous import AsyncNodeClient
+from .client.base.errors import ClientError, UsageError
+from .client.base.http import NodeRefused
+from .client.base.threads import in_thread
+from .client.batch.opened import ARCHIVE_STARTS
 
 if TYPE_CHECKING:
-    from ...consensus.base.signing import LedgerKey
+    from ..consensus.base.signing import LedgerKey
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28

@@ -1,0 +1,93 @@
+"""The steps of a submission, for commands and programs alike: make the draft, keep it in the outbox, deliver it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import ClientError
+from ..base.threads import in_thread
+from .delivery import Delivery, Progress
+from .submission import make_draft
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ..base.api import NodeApi
+    from ..batch.folder import BatchFolder
+    from .outbox import Group, Outbox
+    from .submission import SubmissionReceipt
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Submitter:
+    """Submits batches to one node through one outbox."""
+
+    client: NodeApi
+    outbox: Outbox
+    open_key: Callable[[], LedgerKey]
+    """Called only when something has to be signed or encrypted, since it may ask for a passphrase."""
+    timeout_seconds: float
+    on_progress: Progress = lambda _step, _done, _total: None
+    on_failure: Callable[[ClientError, SubmissionReceipt | None], object] = lambda _error, _receipt: None
+    """Called before a failed delivery raises its error, with the receipt so far if the node acknowledged a part."""
+
+    async def submit(
+        self,
+        folder: BatchFolder,
+        *,
+        author: bytes,
+        network: bytes | None,
+        key_name: str = "",
+        wait: int,
+        private: bool,
+        encrypt: bool,
+        upload: bool,
+    ) -> SubmissionReceipt:
+        """Keep a batch in the outbox and deliver it. `author` is the public key; `key_name` is kept for resuming."""
+        from ..batch.sealing import sealed_records
+
+        draft = make_draft(
+            folder,
+            author=author,
+            network=network,
+            key=key_name,
+            private=private,
+            wait=wait,
+            with_objects=upload,
+            sealed=encrypt,
+        )
+        records = await in_thread(sealed_records, folder, self.open_key()) if encrypt else folder.records
+        group = await in_thread(self.outbox.keep, draft, records, folder.looks)
+        return await self.deliver(group, wait=wait, folder=folder, upload=upload)
+
+    async def deliver(
+        self, group: Group, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
+    ) -> SubmissionReceipt:
+        """Deliver a batch from the outbox; see `Delivery` for `folder` and `upload`."""
+        delivery = Delivery(
+            self.client,
+            self.outbox,
+            group,
+            open_key=self.open_key,
+            timeout_seconds=self.timeout_seconds,
+            folder=folder,
+            with_objects=upload,
+            on_progress=self.on_progress,
+        )
+        with group.locked():
+            try:
+                return await delivery.run(wait=wait)
+            except ClientError as error:
+                receipt = delivery.receipt
+                is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
+                self.on_failure(error, receipt if is_begun else None)
+                raise
+
+
+def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[Group, int]]:
+    """Yield each batch that is incomplete or lacks confirmations, and how many it should wait for (at least `wait`)."""
+    for group in outbox.groups():
+        wanted, receipt = max(wait, group.draft().wait), group.receipt()
+        if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)):
+            yield group, wanted
