@@ -29,4 +29,7 @@ def tagged_hash(tag: str, *parts: bytes) -> bytes:
     name = tag.encode("ascii")
     if not 1 <= len(name) <= MAX_TAG_BYTES:
         raise ValueError(f"tag: expected 1 to {MAX_TAG_BYTES} ASCII bytes, got {len(name)}")
-    return hashlib.sha256(b"".join((bytes((len(name),)), name, *parts))).digest()
+    digest = hashlib.sha256(bytes((len(name),)) + name)
+    for part in parts:  # not joined: one may be the pixels of a large image
+        digest.update(part)
+    return digest.digest()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-MAX_FILE_BYTES: Final = 67_108_864
+MAX_FILE_BYTES: Final = 192 * 2**20
 """The largest image file that is read."""
 
 BRAND_BYTES: Final = 64
@@ -62,6 +62,12 @@ PHOTOGRAPHS: Final = (PNG, WEBP, JPEG, BMP, TIFF, AVIF, HEIC)
 
 SUFFIXES: Final = frozenset(suffix for item in PHOTOGRAPHS for suffix in item.suffixes)
 """Endings by which photographs and faces are found."""
+
+FORMATS: Final = (*PHOTOGRAPHS, GIF)
+"""Formats that can be registered."""
+
+IMAGE_SUFFIXES: Final = SUFFIXES | GIF.suffixes | {".apng"}
+"""Endings of the files that can be registered."""
 
 _SIGNATURES: Final = (
     (PNG_SIGNATURE, PNG),

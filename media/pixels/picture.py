@@ -66,8 +66,10 @@ class PictureUnreadable(ConsensusError):
         self.got = got
 
 
-def open_picture(data: bytes) -> ImageFile:
+def open_picture(data: bytes, *, any_size: bool = False) -> ImageFile:
     """Read the header of a picture, whatever its format; its pixels are not decoded yet.
+
+    `any_size` lifts Pillow's limit on pixels, for a caller that reads only metadata.
 
     Raises:
         PictureUnreadable: it is none, it is damaged, or the package that reads its format is not installed.
@@ -81,6 +83,11 @@ def open_picture(data: bytes) -> ImageFile:
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
+            if any_size:
+                Image.preinit()
+                if found.decoder not in Image.OPEN:
+                    Image.init()
+                return Image.OPEN[found.decoder][0](io.BytesIO(data), "")
             return Image.open(io.BytesIO(data), formats=(found.decoder,))
     except Image.DecompressionBombError:
         raise PictureUnreadable(
@@ -122,6 +129,15 @@ def find_turn(picture: Image) -> Transpose | None:
     except Exception:  # noqa: BLE001 - damaged metadata turns nothing
         return None
     return None if name is None else Transpose[name]
+
+
+def exif_turn(exif: bytes) -> Transpose | None:
+    """Return what a block of EXIF data asks for to bring its image upright."""
+    from PIL import Image
+
+    holder = Image.new("1", (1, 1))
+    holder.info["exif"] = exif
+    return find_turn(holder)
 
 
 def turn_upright(picture: Image, *, as_in: Image | None = None) -> Image:

@@ -23,7 +23,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from PIL import Image
 
 from facechain.cli.testnet.founding import PRODUCER, found_testnet
 from facechain.cli.testnet.process import clean_environment, own_command
@@ -166,19 +165,12 @@ def two_damaged(world: World) -> tuple[str, ...]:
     return world.submit(world.folder(a=whole, b=whole[:99], c=b"no image"))
 
 
-def gif(world: World) -> tuple[str, ...]:
-    folder = world.folder()
-    with Image.open(world.registered / "face.png") as image:
-        image.save(folder / "face.gif")
-    return world.submit(folder)
-
-
 def path_out_of_the_archive(world: World) -> tuple[str, ...]:
     return world.submit(world.archive({"../face.png": make_picture(2).data}))
 
 
 def zip_bomb(world: World) -> tuple[str, ...]:
-    return world.submit(world.archive({"face.png": bytes(80_000_000)}))
+    return world.submit(world.archive({"face.png": bytes(210_000_000)}))
 
 
 def unreadable(world: World) -> tuple[str, ...]:
@@ -345,13 +337,12 @@ def case(make: Callable[[World], tuple[str, ...]], code: int, *words: str) -> Ca
 
 CASES = (
     case(truncated, 3, "b.png", "expected", "got"),
-    case(too_wide, 3, "wide.png", "8192", "40000"),
-    case(too_wide_audit, 3, "wide.png", "8192", "40000"),
+    case(too_wide, 3, "wide.png", "16384", "40000"),
+    case(too_wide_audit, 3, "wide.png", "16384", "40000"),
     case(two_damaged, 3, "2 of 3 images", "b.png", "c.png", "--skip-damaged"),
-    case(gif, 3, "face.gif", "PNG", "a GIF"),
     case(empty_folder, 3, "batch", "expected at least one image", "got none"),
     case(path_out_of_the_archive, 3, "../face.png", "expected", "leads out"),
-    case(zip_bomb, 3, "face.png", "expected at most 67108864 bytes", "got more"),
+    case(zip_bomb, 3, "face.png", "expected at most 201326592 bytes", "got more"),
     case(unreadable, 3, "--batch", "/batch", "is not readable"),
     case(unreadable_part, 3, "inner", "expected a folder that can be read", "Permission denied"),
     case(changed_record, 3, "00000001.png", "expected pixel hash", "got"),

@@ -1,6 +1,6 @@
 """The image that is audited: its hashes, and its look whatever it was coded with.
 
-Owns the opening of one file in hand. An image that cannot be registered (an animated or transparent one) has no
+Owns the opening of one file in hand. An image that cannot be registered (a TIFF of floats, a raw file) has no
 pixel hash, but it may be an altered copy of one that is, so its look counts.
 """
 

@@ -13,7 +13,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.pixels import image
+from facechain.media.pixels import image, limits
 from facechain.media.pixels.image import (
     ImageRejected,
     Pixels,
@@ -70,23 +70,6 @@ def png_16(samples: np.ndarray) -> bytes:
     )
 
 
-def see_through(mode: str) -> Image.Image:
-    """Return a picture of noise with one pixel that hides nothing."""
-    picture = Image.fromarray(noise()).convert(mode)
-    picture.putpixel((3, 4), (0,) * len(mode))
-    return picture
-
-
-def animated_webp() -> bytes:
-    frames = [Image.fromarray(noise()), Image.fromarray(255 - noise())]
-    return coded(frames[0], "WEBP", save_all=True, append_images=frames[1:], lossless=True)
-
-
-def animated_png() -> bytes:
-    frames = [Image.fromarray(noise()), Image.fromarray(255 - noise())]
-    return coded(frames[0], "PNG", save_all=True, append_images=frames[1:])
-
-
 def riff(*chunks: tuple[bytes, bytes]) -> bytes:
     body = b"".join(
         name + struct.pack("<I", len(data)) + data + b"\x00" * (len(data) & 1) for name, data in chunks
@@ -100,7 +83,6 @@ def vp8l(width: int, height: int) -> bytes:
 
 REFUSED: dict[str, tuple[str, Callable[[], bytes]]] = {
     "nothing": ("image-format", lambda: b""),
-    "gif": ("image-format", lambda: coded(Image.fromarray(noise()), "GIF")),
     "zip": ("image-format", lambda: b"PK\x03\x04" + bytes(20)),
     "text": ("image-format", lambda: b"not an image"),
     "png signature alone": ("image-damaged", lambda: image.PNG_SIGNATURE),
@@ -116,29 +98,9 @@ REFUSED: dict[str, tuple[str, Callable[[], bytes]]] = {
     ),
     "png of many chunks": ("image-damaged", lambda: raw_png(extra=chunk(b"prIv", b"") * 1_025)),
     "png without pixels": ("image-damaged", lambda: raw_png()[:33] + chunk(b"tEXt", b"a\x00b")),
-    "png of 16 bits": ("image-depth", lambda: png_16(noise().astype(">u2") * 257 + 1)),
-    "grey png of 16 bits": ("image-depth", lambda: png_16(noise(channels=1).astype(">u2") * 257 + 1)),
     "tiff of 32 bits": ("image-depth", lambda: coded(Image.new("F", (4, 4)), "TIFF")),
-    "tiff of two pages": (
-        "image-animated",
-        lambda: coded(Image.new("L", (4, 4)), "TIFF", save_all=True, append_images=[Image.new("L", (4, 4))]),
-    ),
     "truncated jpeg": ("image-damaged", lambda: coded(Image.fromarray(noise()), "JPEG")[:400]),
     "jpeg header alone": ("image-damaged", lambda: b"\xff\xd8\xff\xe0" + bytes(20)),
-    "png with transparent pixels": ("image-alpha", lambda: coded(see_through("RGBA"), "PNG")),
-    "grey png with transparent pixels": ("image-alpha", lambda: coded(see_through("LA"), "PNG")),
-    "tiff with transparent pixels": ("image-alpha", lambda: coded(see_through("RGBA"), "TIFF")),
-    "palette png with a transparent colour": ("image-alpha", lambda: png("P", transparency=0)),
-    "rgb png with a transparent colour": (
-        "image-alpha",
-        lambda: raw_png(extra=chunk(b"tRNS", struct.pack(">HHH", 0, 0, 0))),
-    ),
-    "animated png": ("image-animated", animated_png),
-    "animated webp": ("image-animated", animated_webp),
-    "webp with alpha": (
-        "image-alpha",
-        lambda: coded(Image.fromarray(noise(channels=4), "RGBA"), "WEBP", lossless=True, exact=True),
-    ),
     "truncated webp": ("image-damaged", lambda: webp()[:200]),
     "webp header alone": ("image-damaged", riff),
     "webp with half a header": ("image-damaged", lambda: riff((b"VP8L", b"\x2f\x00"))),
@@ -147,14 +109,14 @@ REFUSED: dict[str, tuple[str, Callable[[], bytes]]] = {
         "image-damaged",
         lambda: riff(*((struct.pack(">I", number), b"") for number in range(1_025))),
     ),
-    "wide webp": ("image-size", lambda: riff((b"VP8L", vp8l(16_384, 1)))),
+    "large webp": ("image-size", lambda: riff((b"VP8L", vp8l(16_384, 6_104)))),
     "wide webp canvas": (
         "image-size",
         lambda: riff((b"VP8X", bytes(4) + b"\x00\x00\x10" + bytes(3)), (b"VP8L", vp8l(4, 4))),
     ),
     "a side of 40,000 pixels": ("image-size", lambda: raw_png(width=40_000, height=1)),
     "no pixels": ("image-size", lambda: raw_png(width=0, height=1)),
-    "too many pixels": ("image-size", lambda: raw_png(width=8_192, height=8_192)),
+    "too many pixels": ("image-size", lambda: raw_png(width=10_000, height=10_001)),
 }
 
 
@@ -186,7 +148,7 @@ def test_hostile_size_is_refused_before_pixels_are_allocated(size: tuple[int, in
 
 
 def test_file_over_the_limit_is_refused_unread(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(image, "MAX_FILE_BYTES", 100)
+    monkeypatch.setattr(limits, "MAX_FILE_BYTES", 100)
     with pytest.raises(ImageRejected, match="at most 100 bytes"):
         decode_image(png())
 
@@ -325,7 +287,7 @@ def test_what_is_no_picture_or_too_large_has_no_look(monkeypatch: pytest.MonkeyP
     assert decode_for_look(png()[:100]) is None
     assert decode_for_look(coded(Image.new("L", (image.MAX_SIDE_PIXELS + 1, 1)), "BMP")) is None
     data = png()
-    monkeypatch.setattr(image, "MAX_FILE_BYTES", len(data) - 1)
+    monkeypatch.setattr(limits, "MAX_FILE_BYTES", len(data) - 1)
     assert decode_for_look(data) is None
 
 

@@ -339,14 +339,11 @@ def test_files_that_cannot_be_registered_still_have_a_look(tmp_path: Path) -> No
     from PIL import Image
 
     with Image.open(image(tmp_path / "a.png", PICTURES[0].data).path) as picture:
-        picture.save(tmp_path / "a.gif")
-        picture.putalpha(128)
-        picture.save(tmp_path / "alpha.png")
-    for name in ("a.gif", "alpha.png"):
-        found = open_image(tmp_path / name)
-        assert found.pixel_hash is None
-        assert found.note
-        assert len(found.look) == 32
+        picture.convert("F").save(tmp_path / "floats.tiff")
+    found = open_image(tmp_path / "floats.tiff")
+    assert found.pixel_hash is None
+    assert found.note
+    assert len(found.look) == 32
 
 
 @pytest.mark.parametrize("data", [b"", b"hello", PICTURES[0].data[:70], b"\xff\xd8\xff\xe0 no jpeg"])

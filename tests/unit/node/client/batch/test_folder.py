@@ -245,7 +245,7 @@ def test_images_that_cannot_be_registered_are_all_named_at_once(tmp_path: Path) 
             read_batch(source)
         told = raised.value.diagnostics()
         assert all(f"{source}/{name}" in told for name in ("cut.png", "wide.png", "text.jpg"))
-        assert f"{source}/wide.png: expected 1 to 8192 pixels a side" in told
+        assert f"{source}/wide.png: expected 1 to 16384 pixels a side" in told
         assert "--skip-damaged" in told
         batch = read_batch(source, skip_damaged=True)
         assert batch.names == ("good.png",)

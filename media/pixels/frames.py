@@ -1,0 +1,135 @@
+"""The frames of an image file, whatever its format, within the limits of `limits`."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.base.errors import DecodeError
+from ..files.chunks import png_chunks
+from ..files.formats import GIF, JPEG, PNG, TIFF, WEBP, Format
+from .limits import ImageRejected, check_animation, check_container, check_size
+from .picture import PictureUnreadable, exif_turn, find_turn, open_picture
+from .png_frames import png_frames
+from .samples import Frame, flatten, frame_of, shallow_frame, turned
+
+if TYPE_CHECKING:
+    from PIL.ImageFile import ImageFile
+
+__all__ = ["AS_STORED", "Frame", "decoding", "first_frame_as_shown", "flatten", "read_frames"]
+
+AS_STORED: Final = frozenset({PNG, WEBP, GIF})
+"""Formats whose pixels are registered as they are stored; others are turned as their metadata asks for."""
+
+TIFF_SUBFILE: Final = 254
+TIFF_REDUCED: Final = 1
+"""TIFF tag NewSubfileType, and its bit for a smaller version of another image in the file."""
+
+
+@contextmanager
+def decoding() -> Iterator[None]:
+    """Turn whatever a decoder raises into `ImageRejected`, and silence its warnings."""
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            yield
+    except (ImageRejected, MemoryError):
+        raise
+    except PictureUnreadable as error:
+        raise ImageRejected(error.code, expected=error.expected, got=error.got) from None
+    except DecodeError as error:
+        raise ImageRejected(
+            "image-damaged", expected=f"{error.expected} {error.what}", got=str(error.got)
+        ) from None
+    except Exception as error:  # noqa: BLE001 - a decoder may raise anything on hostile bytes
+        raise ImageRejected(
+            "image-damaged", expected="a complete image", got=str(error) or type(error).__name__
+        ) from None
+
+
+def read_frames(data: bytes) -> Iterator[Frame]:
+    """Yield the frames of an image as they are registered. A frame is valid until the next one is taken.
+
+    Raises:
+        ImageRejected: the file is no image, is damaged, or exceeds a limit. Limits are checked before the first frame.
+    """
+    with decoding():
+        found = check_container(data)
+    frames = png_frames(data) if found is PNG else _other_frames(data, found)
+    while True:
+        with decoding():
+            frame = next(frames, None)
+        if frame is None:
+            return
+        yield frame
+
+
+def first_frame_as_shown(data: bytes) -> Frame:
+    """Return the first frame as viewers turn it, also of a raw file's preview and of samples that are too deep.
+
+    Call it inside `decoding`.
+    """
+    if check_container(data) is PNG:
+        exif = next((bytes(chunk.content) for chunk in png_chunks(data) if chunk.name == b"eXIf"), b"")
+        return turned(next(png_frames(data)), exif_turn(exif))
+    picture = open_checked(data)
+    try:
+        frame = frame_of(picture, partial(open_picture, data))
+    except ImageRejected:
+        frame = shallow_frame(picture)
+    return turned(frame, find_turn(picture))
+
+
+def open_checked(data: bytes) -> ImageFile:
+    """Read the header of an image, and refuse it by our limit on pixels, which is below Pillow's."""
+    picture = open_picture(data, any_size=True)
+    check_size(*picture.size)
+    return picture
+
+
+def _other_frames(data: bytes, found: Format) -> Iterator[Frame]:
+    picture = open_checked(data)
+    numbers = _tiff_pages(picture) if found is TIFF else _frame_numbers(picture, found)
+    for number in numbers:
+        picture.seek(number)
+        check_size(*picture.size)
+        frame = frame_of(picture, partial(_open_at, data, number))
+        if len(numbers) > 1 and found is not TIFF:
+            frame = replace(frame, duration_ms=float(picture.info.get("duration", 0)))
+        yield frame if found in AS_STORED else turned(frame, find_turn(picture))
+
+
+def _frame_numbers(picture: ImageFile, found: Format) -> list[int]:
+    """Cameras store further views and gain maps behind the first image of a JPEG; those are no frames."""
+    count = 1 if found is JPEG else getattr(picture, "n_frames", 1)
+    check_animation(count, count * picture.width * picture.height)
+    return list(range(count))
+
+
+def _tiff_pages(picture: ImageFile) -> list[int]:
+    """Return the pages that are no thumbnails. In a camera's raw file, a decoder finds only the thumbnail."""
+    pages: list[int] = []
+    number, pixels = 0, 0
+    while True:
+        if not getattr(picture, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
+            check_size(*picture.size)
+            pages.append(number)
+            pixels += picture.width * picture.height
+        elif number == 0:
+            raise ImageRejected("image-format", expected="a whole image", got="a preview, as in a raw file")
+        number += 1
+        check_animation(number, pixels)
+        try:
+            picture.seek(number)
+        except EOFError:
+            return pages
+
+
+def _open_at(data: bytes, number: int) -> ImageFile:
+    picture = open_picture(data)
+    picture.seek(number)
+    return picture

@@ -1,0 +1,161 @@
+"""The limits on an image, and the checks of a file's structure that enforce them before a decoder runs.
+
+Source: ``docs/protocol.md``, section "Images".
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final
+
+from ...consensus.base.errors import ConsensusError
+from ..files.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
+from ..files.formats import FORMATS, GIF, JPEG, MAX_FILE_BYTES, PNG, WEBP, Format, describe_bytes, format_of
+
+MAX_SIDE_PIXELS: Final = 16_384
+MAX_PIXELS: Final = 100_000_000
+MAX_FRAMES: Final = 1_000
+MAX_ANIMATION_PIXELS: Final = 250_000_000
+"""Pixels of all frames or pages together."""
+
+MAX_JPEG_SCANS: Final = 64
+"""Each scan is a pass over the whole image. Encoders write about ten."""
+
+MAX_CHUNKS: Final = 1_024
+"""Chunks of a WebP beside its frames, and of a PNG before its pixels."""
+
+MAX_GIF_BLOCKS: Final = 1_048_576
+"""A block holds up to 255 bytes, so a file of the greatest size has fewer."""
+
+PNG_HEADER_BYTES: Final = 33
+"""Signature and IHDR chunk."""
+
+WEBP_PIXEL_CHUNKS: Final = frozenset({b"VP8X", b"VP8L"})
+"""Chunks that say how many pixels there are: once each."""
+
+_GIF_EXTENSION, _GIF_IMAGE, _GIF_END = 0x21, 0x2C, 0x3B
+
+
+class ImageRejected(ConsensusError):
+    """The bytes are not an image that can be registered; says what was expected and what came."""
+
+    def __init__(self, code: str, *, expected: str, got: str) -> None:
+        """Name the refused property, e.g. ``image-size``."""
+        super().__init__(code, f"expected {expected}, got {got}")
+        self.expected = expected
+        self.got = got
+
+
+def check_size(width: int, height: int) -> None:
+    """Refuse a frame that is empty or too large."""
+    if not (
+        1 <= width <= MAX_SIDE_PIXELS and 1 <= height <= MAX_SIDE_PIXELS and width * height <= MAX_PIXELS
+    ):
+        raise ImageRejected(
+            "image-size",
+            expected=f"1 to {MAX_SIDE_PIXELS} pixels a side and at most {MAX_PIXELS} in all",
+            got=f"{width} x {height}",
+        )
+
+
+def check_animation(frames: int, pixels: int) -> None:
+    """Refuse an animation or document by the frames counted so far, and the pixels of all of them."""
+    if frames > MAX_FRAMES:
+        raise ImageRejected("image-size", expected=f"at most {MAX_FRAMES} frames", got="more")
+    if pixels > MAX_ANIMATION_PIXELS:
+        raise ImageRejected(
+            "image-size", expected=f"at most {MAX_ANIMATION_PIXELS} pixels in all frames together", got="more"
+        )
+
+
+def check_container(data: bytes) -> Format:
+    """Return the format of a file, after checking what its structure tells without a decoder."""
+    if len(data) > MAX_FILE_BYTES:
+        raise ImageRejected(
+            "image-size", expected=f"at most {MAX_FILE_BYTES} bytes", got=f"{len(data)} bytes"
+        )
+    found = format_of(data)
+    if found is None:
+        names = ", ".join(item.name for item in FORMATS)
+        raise ImageRejected("image-format", expected=f"one of {names}", got=describe_bytes(data))
+    if found in _CHECKS:
+        _CHECKS[found](data)
+    return found
+
+
+def _check_png(data: bytes) -> None:
+    """Refuse by the IHDR chunk (PNG, section 11.2.1), which is the first chunk; a second would overrule it."""
+    if len(data) < PNG_HEADER_BYTES or data[8:16] != b"\x00\x00\x00\x0dIHDR":
+        raise ImageRejected("image-damaged", expected="a PNG header", got=f"{len(data)} bytes")
+    check_size(*struct.unpack_from(">II", data, 16))
+    for number, (name, *_) in enumerate(png_chunks(data)):
+        if number > MAX_CHUNKS:
+            raise ImageRejected("image-damaged", expected=f"at most {MAX_CHUNKS} chunks", got="more")
+        if number and name == b"IHDR":
+            raise ImageRejected("image-damaged", expected="one IHDR chunk", got="a second one")
+        if name == b"IDAT":
+            return
+
+
+def _check_webp(data: bytes) -> None:
+    """Refuse by the chunks (RFC 9649), wherever one names a size."""
+    found: dict[bytes, memoryview] = {}
+    frames = 0
+    for count, chunk in enumerate(webp_chunks(data), 1):
+        frames += chunk.name == b"ANMF"
+        check_animation(frames, 0)
+        if count - frames > MAX_CHUNKS:
+            raise ImageRejected("image-damaged", expected=f"at most {MAX_CHUNKS} chunks", got="more")
+        if chunk.name in found and chunk.name in WEBP_PIXEL_CHUNKS:
+            raise ImageRejected("image-damaged", expected="one chunk of a name", got=f"two of {chunk.name!r}")
+        found[chunk.name] = chunk.content
+    if b"VP8X" in found:
+        width, height = (int.from_bytes(found[b"VP8X"][at : at + 3], "little") + 1 for at in (4, 7))
+        check_size(width, height)
+    if len(found.get(b"VP8L", b"")) >= 5:
+        packed = int.from_bytes(found[b"VP8L"][1:5], "little")
+        check_size((packed & 0x3FFF) + 1, (packed >> 14 & 0x3FFF) + 1)
+    elif not found.keys() & {b"VP8 ", b"ANMF"}:
+        raise ImageRejected(
+            "image-damaged", expected="a chunk of pixels", got=f"{len(data)} bytes without one"
+        )
+
+
+def _check_jpeg(data: bytes) -> None:
+    scans = 0
+    for segment in jpeg_segments(data):
+        scans += segment.name == START_OF_SCAN
+        if scans > MAX_JPEG_SCANS:
+            raise ImageRejected(
+                "image-size", expected=f"at most {MAX_JPEG_SCANS} scans in a JPEG", got="more"
+            )
+
+
+def _check_gif(data: bytes) -> None:
+    """Count the frames (GIF89a, sections 18 to 23). Decoders enlarge the canvas for a frame that exceeds it."""
+    header = data[:13].ljust(13, b"\x00")
+    width, height, flags = struct.unpack_from("<HHB", header, 6)
+    position, frames, is_in_data = len(header) + _colour_table_bytes(flags), 0, False
+    for _ in range(MAX_GIF_BLOCKS + 1):
+        if position + 10 >= len(data) or (not is_in_data and data[position] == _GIF_END):
+            return
+        first = data[position]
+        position += 1
+        if is_in_data:
+            position, is_in_data = position + first, first != 0
+        elif first == _GIF_EXTENSION:
+            position, is_in_data = position + 1, True
+        elif first == _GIF_IMAGE:
+            left, top, wide, high, flags = struct.unpack_from("<HHHHB", data, position)
+            width, height, frames = max(width, left + wide), max(height, top + high), frames + 1
+            check_size(width, height)
+            check_animation(frames, frames * width * height)
+            position, is_in_data = position + 10 + _colour_table_bytes(flags), True
+    raise ImageRejected("image-damaged", expected=f"at most {MAX_GIF_BLOCKS} blocks", got="more")
+
+
+def _colour_table_bytes(flags: int) -> int:
+    return 6 << (flags & 7) if flags & 0x80 else 0
+
+
+_CHECKS: Final = {PNG: _check_png, WEBP: _check_webp, JPEG: _check_jpeg, GIF: _check_gif}

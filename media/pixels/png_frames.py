@@ -1,0 +1,162 @@
+"""The frames of a PNG or animated PNG.
+
+Pillow decodes each frame from a file that holds nothing but its pixels, so compressed text and profiles are never
+inflated. Colour keys and the composition of frames are done here: Pillow does not scale the key of low-depth grey, and
+blends frames without regard to the canvas's alpha or to 16 bits.
+
+Source: Portable Network Graphics (PNG) Specification, third edition, sections 11.3.1.1 (tRNS) and 11.3.6 (animation).
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+from ..files.chunks import png_chunk, png_chunks
+from ..files.formats import PNG_SIGNATURE
+from .limits import PNG_HEADER_BYTES, ImageRejected, check_animation
+from .picture import PNG_DEPTH_AT, open_picture
+from .samples import Box, Frame, Samples, frame_of, with_alpha
+
+if TYPE_CHECKING:
+    from PIL.ImageFile import ImageFile
+
+_KEY_SAMPLES: Final = {0: 1, 2: 3}
+"""Samples of a colour key, for the colour types that can have one: grey and RGB."""
+_CLEAR, _RESTORE = 1, 2
+"""Values of dispose_op."""
+_END: Final = png_chunk(b"IEND", b"")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Part:
+    """The compressed pixels of one frame, and its fcTL chunk; an image outside any animation has no duration."""
+
+    width: int
+    height: int
+    left: int = 0
+    top: int = 0
+    duration_ms: float | None = None
+    disposal: int = 0
+    is_blended: bool = False
+    pieces: list[memoryview] = field(default_factory=list)
+
+
+def png_frames(data: bytes) -> Iterator[Frame]:
+    """Yield the frames of a file whose header was checked. A default image outside the animation comes first."""
+    width, height = struct.unpack_from(">II", data, 16)
+    if png_chunk(b"IHDR", data[16:29]) != data[len(PNG_SIGNATURE) : PNG_HEADER_BYTES]:
+        raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")
+    parts, tables = _split(data, width, height)
+    canvas = None
+    for part in parts:
+        frame = _decode(data, part, tables)
+        if part.duration_ms is None:
+            yield frame
+            continue
+        if canvas is None:
+            import numpy as np
+
+            canvas = np.zeros((height, width, 4), np.uint16 if data[PNG_DEPTH_AT] > 8 else np.uint8)
+        region = canvas[part.top : part.top + part.height, part.left : part.left + part.width]
+        before = region.copy() if part.disposal == _RESTORE else 0
+        _draw(frame, region, is_blended=part.is_blended)
+        yield replace(Frame.of(canvas), duration_ms=part.duration_ms)
+        if part.disposal in {_CLEAR, _RESTORE}:
+            region[...] = before
+
+
+def _split(data: bytes, width: int, height: int) -> tuple[list[_Part], dict[bytes, bytes]]:
+    """Return the frames' parts, and the chunks that all frames share."""
+    parts: list[_Part] = []
+    tables: dict[bytes, bytes] = {}
+    has_pixels = False
+    for name, start, end, content in png_chunks(data):
+        if name in {b"PLTE", b"tRNS", b"acTL"} and not has_pixels:
+            tables[name] = bytes(content)
+            if png_chunk(name, tables[name]) != data[start:end]:
+                raise ImageRejected("image-damaged", expected="a complete image", got="a wrong checksum")
+        elif name == b"fcTL" and (b"acTL" in tables or not has_pixels):
+            parts.append(_control(bytes(content), width, height))
+            check_animation(len(parts), len(parts) * width * height)
+        elif name == b"IDAT":
+            if not has_pixels:
+                parts = parts[-1:] if parts and b"acTL" in tables else [_Part(width=width, height=height)]
+            has_pixels = True
+            parts[0].pieces.append(content)
+        elif name == b"fdAT" and len(parts) > 1:
+            parts[-1].pieces.append(content[4:])
+    announced = int.from_bytes(tables.get(b"acTL", b"")[:4], "big")
+    if not has_pixels or announced > sum(part.duration_ms is not None for part in parts):
+        raise ImageRejected("image-damaged", expected="a complete image", got="a PNG with missing pixels")
+    return parts, tables
+
+
+def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _Part:
+    width, height, left, top, delay, per_second, disposal, blend = struct.unpack_from(">IIIIHHBB", chunk, 4)
+    if not (0 < width <= canvas_width - left and 0 < height <= canvas_height - top):
+        raise ImageRejected("image-damaged", expected="frames inside the canvas", got="one outside")
+    return _Part(
+        width=width,
+        height=height,
+        left=left,
+        top=top,
+        duration_ms=1_000 * delay / (per_second or 100),
+        disposal=disposal,
+        is_blended=blend == 1,
+    )
+
+
+def _decode(data: bytes, part: _Part, tables: dict[bytes, bytes]) -> Frame:
+    """Decode one part as a PNG of its own."""
+    depth, colour = data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2]
+    header = png_chunk(b"IHDR", struct.pack(">II", part.width, part.height) + data[PNG_DEPTH_AT:29])
+    shared = (b"PLTE",) if colour in _KEY_SAMPLES else (b"PLTE", b"tRNS")
+    head = (
+        PNG_SIGNATURE + header + b"".join(png_chunk(name, tables[name]) for name in shared if name in tables)
+    )
+
+    def open_part() -> ImageFile:
+        size = sum(map(len, part.pieces))  # Pillow does not read the checksum of pixels
+        return open_picture(
+            b"".join((head, struct.pack(">I4s", size, b"IDAT"), *part.pieces, bytes(4), _END))
+        )
+
+    frame = frame_of(open_part(), open_part)
+    if colour not in _KEY_SAMPLES or b"tRNS" not in tables:
+        return frame
+    greatest = (1 << depth) - 1
+    stored = struct.unpack_from(f">{_KEY_SAMPLES[colour]}H", tables[b"tRNS"])
+    key = [(sample & greatest) * max(1, 255 // greatest) for sample in stored]
+
+    def crop(box: Box) -> Samples:
+        samples = with_alpha(frame.crop(box))
+        samples[(samples[..., :3] == key).all(axis=2), 3] = 0
+        return samples
+
+    return replace(frame, crop=crop)
+
+
+def _draw(frame: Frame, region: Samples, *, is_blended: bool) -> None:
+    top = 0
+    for strip in frame.strips():
+        source, rows = with_alpha(strip), region[top : top + len(strip)]
+        rows[...] = _over(source, rows) if is_blended else source
+        top += len(strip)
+
+
+def _over(source: Samples, canvas: Samples) -> Samples:
+    """Return the source laid over the canvas, rounded to the nearest."""
+    import numpy as np
+
+    full, alpha = np.iinfo(source.dtype).max, source[..., 3]
+    found: Samples = np.where(alpha[..., None] == 0, canvas, source)
+    mixed = (alpha != 0) & (alpha != full)
+    front, back = source[mixed].astype(np.int64), canvas[mixed].astype(np.int64)
+    front_weight, back_weight = front[:, 3:] * full, back[:, 3:] * (full - front[:, 3:])
+    weight = front_weight + back_weight
+    colours = (front[:, :3] * front_weight + back[:, :3] * back_weight + weight // 2) // weight
+    found[mixed] = np.hstack([colours, (weight + full // 2) // full])
+    return found
