@@ -50,6 +50,16 @@ class MissingPackageError(ConfigError):
     exit_code = REFUSED
 
 
+class FileRejected(ExplainedError):
+    """A folder, an archive or a file in one cannot be read."""
+
+    def __init__(
+        self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
+    ) -> None:
+        """`what` names the folder, archive or file."""
+        super().__init__(what, expected=expected or "", got=got or "", hint=advice or "")
+
+
 class MarkError(ExplainedError):
     """A picture cannot be marked, or what it says of itself cannot be read."""
 

@@ -13,14 +13,20 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
-from ..media.files.archive import ARCHIVE_SUFFIX, ArchiveUnreadable, is_archive_name, list_members, open_zip
+from ..media.files.archive import (
+    ARCHIVE_STARTS,
+    ARCHIVE_SUFFIX,
+    ArchiveUnreadable,
+    is_archive_name,
+    list_members,
+    open_zip,
+)
 from .api.base.limits import RETRY_AFTER_SECONDS
 from .api.base.problems import RULE_STATUS, ApiProblem
 from .client.asynchronous import AsyncNodeClient
 from .client.base.errors import ClientError, UsageError
 from .client.base.http import NodeRefused
 from .client.base.threads import in_thread
-from .client.batch.opened import ARCHIVE_STARTS
 
 if TYPE_CHECKING:
     from ..consensus.base.signing import LedgerKey

@@ -215,7 +215,7 @@ MOVED: Final[dict[str, str]] = {
     "node.batch_images": "node.client.batch.images",
     "node.batch_stages": "node.client.batch.stages",
     "node.block_store": "node.blocks.block_store",
-    "node.bounded_files": "node.client.batch.bounded_files",
+    "node.bounded_files": "media.files.bounded_files",
     "node.chain_index": "node.blocks.index",
     "node.chain_runner": "node.chain.runner",
     "node.chain_update": "node.chain.update",
@@ -226,6 +226,7 @@ MOVED: Final[dict[str, str]] = {
     "node.client.answers": "node.client.base.answers",
     "node.client.api": "node.client.base.api",
     "node.client.asked": "node.client.auditing.asked",
+    "node.client.batch.bounded_files": "media.files.bounded_files",
     "node.client.audit": "node.client.auditing.audit",
     "node.client.audited_image": "node.client.auditing.audited_image",
     "node.client.authoring": "node.client.submitting.authoring",
@@ -325,7 +326,12 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
         "cli.production.privacy_report",
     ),
     "cli.role_proof": ("cli.printed.role_proof", "node.client.auditing.role_proof"),
-    "node.batch_source": ("node.client.batch.source", "node.client.batch.opened", "media.files.archive"),
+    "node.batch_source": (
+        "media.files.source",
+        "node.client.batch.source",
+        "node.client.batch.opened",
+        "media.files.archive",
+    ),
 }
 """Old path of a module whose names are in several modules now."""
 
@@ -359,6 +365,30 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "PHOTOGRAPHS": "media.files.formats:PHOTOGRAPHS",
         "SUFFIXES": "media.files.formats:SUFFIXES",
         "WEBP": "media.files.formats:WEBP",
+    },
+    "node.batch_source": {
+        "IGNORED_FOLDERS": "media.files.file_names:LITTER_FOLDERS",
+        "IGNORED_NAMES": "media.files.file_names:LITTER_NAMES",
+    },
+    "node.client.auditing.asked": {"OTHER_SUFFIXES": "media.files.formats:GIF_SUFFIXES"},
+    "node.client.batch.opened": {
+        "ARCHIVE_STARTS": "media.files.archive:ARCHIVE_STARTS",
+        "NestedSource": "media.files.containers:NestedSource",
+    },
+    "node.client.batch.plain": {
+        "SHOWN_MAX": "media.files.finder:SHOWN_MAX",
+        "is_image": "media.files.finder:is_image",
+        "listed": "media.files.finder:listed",
+    },
+    "node.client.batch.source": {
+        "IGNORED_FOLDERS": "media.files.file_names:LITTER_FOLDERS",
+        "IGNORED_NAMES": "media.files.file_names:LITTER_NAMES",
+        "FILES_MAX": "media.files.source:FILES_MAX",
+        "HEAD_BYTES": "media.files.source:HEAD_BYTES",
+        "METHODS": "media.files.source:METHODS",
+        "NAME_SHOWN_MAX": "media.files.source:NAME_SHOWN_MAX",
+        "Source": "media.files.source:Source",
+        "SubSource": "media.files.source:SubSource",
     },
 }
 """Single names that a module no longer defines, by the module's present path or its path in `PARTED`.

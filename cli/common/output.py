@@ -2,9 +2,12 @@
 
 import json
 from collections.abc import Iterable, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
+
+if TYPE_CHECKING:
+    from ...media.files.finder import LeftOut
 
 _GAP: Final = "  "
 
@@ -21,6 +24,16 @@ def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
 def say(line: str) -> None:
     """Print one line of talk."""
     click.echo(line, err=True)
+
+
+def say_left_out(left_out: "LeftOut") -> None:
+    """Name the files of a folder or archive that a command does not handle."""
+    from ...media.files.finder import listed
+
+    if left_out.others:
+        say(f"{left_out.path}: left out: {listed(left_out.others)}")
+    if left_out.litter:
+        say(f"{left_out.path}: left out as hidden or made by a system: {listed(left_out.litter)}")
 
 
 def plain(value: object) -> object:

@@ -14,7 +14,7 @@ import click
 from ..errors import CommandError, UsageError
 from .keyring import Passphrases, ledger_key_info, open_key
 from .options import gathered
-from .output import say
+from .output import say, say_left_out
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -97,16 +97,13 @@ def submit_batch_folder(
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
     """Read a batch, and say which files are not in it."""
+    from ...media.files.finder import LeftOut
     from ...node.client.batch.folder import read_batch
-    from ...node.client.batch.plain import listed
 
     folder = read_batch(
         path, on_progress=lambda done, total: progress("read", done, total), skip_damaged=skip_damaged
     )
-    if folder.left_out:
-        say(f"left out: {listed(folder.left_out)}")
-    if folder.litter:
-        say(f"left out as hidden or made by a system: {listed(folder.litter)}")
+    say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
     return folder

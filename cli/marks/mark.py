@@ -94,7 +94,7 @@ def mark(
 
 def _print(report: MarkReport, *, as_json: bool) -> None:
     """Print what was written, and end with the error of the first file that failed."""
-    from ...node.client.batch.plain import listed
+    from ...media.files.finder import listed
 
     if report.left_out:
         say(f"left out, no pictures: {listed(report.left_out)}")

@@ -13,10 +13,11 @@ import click
 
 from ..common.auditing import trusted_and_kept
 from ..common.hexadecimal import hash_unless_file
-from ..common.output import emit, say
+from ..common.output import emit, say, say_left_out
 from ..errors import UsageError
 
 if TYPE_CHECKING:
+    from ...media.files.finder import LeftOut
     from ...node.client.auditing.asked import Asked
     from ...node.client.auditing.many import Audited
     from ...node.client.base.api import NodeApi
@@ -31,7 +32,7 @@ LIST_BYTES_MAX: Final = 2**27
 
 def is_many(subjects: Sequence[str]) -> bool:
     """Tell whether more than one image may be meant."""
-    from ...node.client.auditing.asked import holds_many
+    from ...media.files.finder import holds_many
 
     return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
 
@@ -62,7 +63,7 @@ def audit_many(
     with ExitStack() as stack:
         file = None if out is None else stack.enter_context(open_audit_file(out))
         rows: list[Row] = [] if file is None else file.rows
-        total = sum(1 for _ in _left(given, file))
+        total = sum(1 for _ in _left(given, file, say_left_out))
         # On a terminal, the answers themselves show how far it is.
         progress = None if file is None and sys.stdout.isatty() else stack.enter_context(bars())
 
@@ -112,12 +113,14 @@ def _read_list() -> list[str]:
     return text.split("\n")
 
 
-def _left(given: Sequence[Path | str], file: AuditFile | None) -> Iterator[Asked]:
+def _left(
+    given: Sequence[Path | str], file: AuditFile | None, on_left_out: Callable[[LeftOut], None] | None = None
+) -> Iterator[Asked]:
     """Yield what has no answer yet, each name once."""
     from ...node.client.auditing.asked import each_asked
 
     seen: set[str] = set()
-    for item in each_asked(given):
+    for item in each_asked(given, on_left_out=on_left_out):
         if item.name not in seen and (file is None or not file.has(item.name)):
             seen.add(item.name)
             yield item

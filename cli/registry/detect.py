@@ -55,8 +55,8 @@ def detect(
     Exit codes: 0 claimed synthetic, 1 no mark found, which does not say that a camera took it, 2 a changed copy, 3 usage, 4
     the file says nothing and no node answers, 7 withdrawn or disputed, 8 nothing settled.
     """
+    from ...media.files.finder import holds_many
     from ...media.marks.certificates import read_roots
-    from ...node.client.auditing.asked import holds_many
     from ...node.client.detecting import Detected
     from ..common.auditing import detect_each
     from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary

@@ -55,7 +55,8 @@ HEIC: Final = Format(
     suffixes=frozenset({".heic", ".heif", ".hif"}),
     package="pillow_heif",
 )
-GIF: Final = Format(name="GIF", decoder="GIF", media_type="image/gif", suffixes=frozenset({".gif"}))
+GIF_SUFFIXES: Final = frozenset({".gif"})
+GIF: Final = Format(name="GIF", decoder="GIF", media_type="image/gif", suffixes=GIF_SUFFIXES)
 
 PHOTOGRAPHS: Final = (PNG, WEBP, JPEG, BMP, TIFF, AVIF, HEIC)
 """Formats of single pictures in full colour."""

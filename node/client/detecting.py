@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
+from .base.errors import ClientError, ExitCode, UnreachableError
 from .base.threads import in_thread
 
 if TYPE_CHECKING:
@@ -51,31 +51,19 @@ async def detect_images(
 
 
 def _each_picture(given: Iterable[Path | bytes]) -> Iterator[tuple[str, bytes | ClientError]]:
-    """Yield name and bytes of each file, and of all pictures in a folder or archive, by the endings of their names."""
-    from ...media.files.formats import SUFFIXES
-    from .auditing.asked import OTHER_SUFFIXES, holds_many
-    from .batch.opened import open_source
+    """Yield name and bytes of each file, and of all images in a folder or archive."""
+    from ...media.files.finder import each_image
+    from .batch.source import BatchRejected
 
-    endings = SUFFIXES | OTHER_SUFFIXES
-    for path in given:
-        if isinstance(path, bytes):
-            yield "image", path
+    for item in given:
+        if isinstance(item, bytes):
+            yield "image", item
             continue
-        is_one = not holds_many(path)
-        try:
-            with open_source(path) as source:
-                names = [
-                    name for name in source.names if is_one or PurePosixPath(name).suffix.lower() in endings
-                ]
-                if not names:
-                    raise UsageError(str(path), expected="at least one picture", got="none")
-                for name in names:
-                    try:
-                        yield source.describe(name), source.read(name)
-                    except UsageError as error:
-                        yield source.describe(name), error
-        except UsageError as error:
-            yield str(path), error
+        for image in each_image([item], error=BatchRejected):
+            try:
+                yield image.name, image.read()
+            except BatchRejected as error:
+                yield image.name, error
 
 
 class _Registry:

@@ -1,27 +1,21 @@
 """What is to be audited, one by one: files, folders, zip archives, bytes and hashes.
 
-Owns names and order. Nothing is read before its turn, and folders and archives are read as batches are.
+Owns names and order. Nothing is read before its turn.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn, TypeAlias
+from typing import TypeAlias
 
-from ....media.files.archive import is_archive_name
+from ....media.files.finder import FoundImage, LeftOut, each_image, holds_many
 from ..base.errors import UsageError
 from ..base.hashes import HASH_DIGITS, parse_hash
+from ..batch.source import BatchRejected
 from .audited_image import read_image_file
-
-if TYPE_CHECKING:
-    from ..batch.source import Source
-
-OTHER_SUFFIXES: Final = frozenset({".gif"})
-"""Of pictures that cannot be registered, but may be altered copies of some that are."""
 
 Given: TypeAlias = Path | bytes | str
 """A file, a folder or a zip archive; the bytes of an image; a hash in hex."""
@@ -44,7 +38,9 @@ class Asked:
     """Return the image, or a hash where there is no more; UsageError when it is neither. It blocks."""
 
 
-def each_asked(given: Path | Iterable[Given]) -> Iterator[Asked]:
+def each_asked(
+    given: Path | Iterable[Given], *, on_left_out: Callable[[LeftOut], object] | None = None
+) -> Iterator[Asked]:
     """Yield what is named. An archive is open until the next item is asked for, so read each one first."""
     for number, item in enumerate([given] if isinstance(given, Path) else given):
         if isinstance(item, str):
@@ -53,14 +49,12 @@ def each_asked(given: Path | Iterable[Given]) -> Iterator[Asked]:
             name = f"image {number}"
             yield Asked(name=name, read=partial(ImageFile, item))
         elif holds_many(item):
-            yield from _members(item)
+            for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
+                # Files of earlier answers have the path as it was given, so `./a.png` is not shortened.
+                name = f"{item}/{image.inside}" if image.inside else str(item)
+                yield Asked(name=name, read=partial(_read_found, image))
         else:
             yield Asked(name=str(item), read=partial(_read_file, item))
-
-
-def holds_many(path: Path) -> bool:
-    """Tell whether a path leads to a folder or a zip archive."""
-    return path.is_dir() or (is_archive_name(path.name) and path.is_file())
 
 
 def read_digest(text: str) -> bytes:
@@ -86,29 +80,5 @@ def _read_file(path: Path) -> ImageFile:
         raise UsageError(str(path), expected="a file that can be read", got=error.strerror) from error
 
 
-def _members(path: Path) -> Iterator[Asked]:
-    """Yield the pictures of a folder or archive, which are found as those of a batch are."""
-    from ..batch.opened import open_source
-    from ..batch.plain import is_image
-
-    with ExitStack() as stack:
-        try:
-            source = stack.enter_context(open_source(path, keep_broken=True))
-        except UsageError as error:
-            yield Asked(name=str(path), read=partial(_refuse, error))
-            return
-        others = tuple(OTHER_SUFFIXES)
-        names = [name for name in source.names if name.lower().endswith(others) or is_image(source, name)]
-        for name in names:
-            yield Asked(name=f"{path}/{name}", read=partial(_read_member, source, name))
-        if not names:
-            nothing = UsageError(str(path), expected="at least one image", got="none")
-            yield Asked(name=str(path), read=partial(_refuse, nothing))
-
-
-def _read_member(source: Source, name: str) -> ImageFile:
-    return ImageFile(source.read(name))
-
-
-def _refuse(error: UsageError) -> NoReturn:
-    raise error
+def _read_found(image: FoundImage) -> ImageFile:
+    return ImageFile(image.read())

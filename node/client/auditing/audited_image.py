@@ -71,8 +71,8 @@ def open_image(path: Path) -> AuditedImage:
 
 def read_image_file(path: Path) -> bytes:
     """Return what an image file holds, at most a byte more than an image may have; OSError."""
+    from ....media.files.bounded_files import read_bounded
     from ....media.pixels.image import MAX_FILE_BYTES
-    from ..batch.bounded_files import read_bounded
 
     with path.open("rb") as file:
         return read_bounded(file, MAX_FILE_BYTES)

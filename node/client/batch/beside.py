@@ -18,9 +18,10 @@ from pathlib import Path
 from typing import IO, Final, cast
 
 from ....consensus.base.hashing import HASH_BYTES
+from ....media.files.source import Source
 from .examining import ImageFacts, examine_names
 from .listed import ListedImages
-from .source import BatchRejected, Source
+from .source import BatchRejected
 
 PROGRAM: Final = (
     "import os, sys; answers = os.dup(1); os.dup2(2, 1); sys.path[:] = sys.argv[1:]; "

@@ -9,10 +9,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from ....media.files.source import Source
 from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from ....media.pixels.perceptual import perceptual_hash
 from ....media.pixels.small_pictures import read_together
-from .source import BatchRejected, Source
+from .source import BatchRejected
 
 GROUP_BYTES: Final = 2**20
 """Of the files that are decoded together."""

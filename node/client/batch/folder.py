@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
+from ....media.files.source import Source, SubSource
 from ....media.watermark_code import NUMBERING_FILE
 from .examining import ImageFacts
 from .images import IMAGES_MAX, Progress, examine_all, manifest_bytes
@@ -24,7 +25,7 @@ from .listed import ListedImages
 from .numbering import numbered
 from .opened import open_source
 from .plain import Sizes, read_images_of
-from .source import BatchRejected, Source, SubSource
+from .source import BatchRejected
 from .stages import StageDraft, read_stage_list
 
 FORMAT: Final = "facechain-batch-1"

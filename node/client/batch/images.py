@@ -17,9 +17,10 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Final
 
+from ....media.files.source import FolderSource, Source
 from .beside import ProcessBeside, can_start
 from .examining import ImageFacts, examine_names
-from .source import BatchRejected, FolderSource, Source
+from .source import BatchRejected
 
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20
@@ -123,7 +124,9 @@ class _SmallImages:
 
     def expect(self, images: int) -> None:
         """Start processes if so many images are worth it."""
-        is_worth_it = images >= PROCESSES_FROM and isinstance(self._source, FolderSource) and can_start()
+        # They open files by path, so they would follow a link that the source refuses.
+        is_plain = isinstance(self._source, FolderSource) and not self._source.refused
+        is_worth_it = images >= PROCESSES_FROM and is_plain and can_start()
         if self._processes or not is_worth_it:
             return
         with suppress(OSError):

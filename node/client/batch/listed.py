@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from ....media.files.source import HEAD_BYTES, read_path
 from ....media.pixels.image import MAX_FILE_BYTES
-from .bounded_files import read_file
-from .source import HEAD_BYTES, BatchRejected
+from .source import BatchRejected
 
 
 class ListedImages:
@@ -30,12 +30,7 @@ class ListedImages:
         """See :class:`Source`."""
         image = self.image(name)
         if isinstance(image, Path):
-            try:
-                image = read_file(str(image), max_bytes)
-            except OSError as error:
-                raise BatchRejected(
-                    str(image), expected="a file that can be read", got=str(error.strerror)
-                ) from error
+            return read_path(str(image), max_bytes, BatchRejected)
         if len(image) > max_bytes:
             raise BatchRejected(self.describe(name), expected=f"at most {max_bytes} bytes", got="more")
         return image

@@ -10,9 +10,10 @@ from itertools import count
 from pathlib import Path
 
 from ....consensus.base.errors import DecodeError
+from ....media.files.source import Source
 from ....media.watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering
 from .listed import ListedImages
-from .source import BatchRejected, Source
+from .source import BatchRejected
 
 
 def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:

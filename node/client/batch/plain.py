@@ -1,6 +1,6 @@
 """A folder as people keep it: images of several sizes, among captions, tables and read-me files.
 
-Owns the choice of the images, their order, and what is told of the other files. Nothing is left out unnamed, and all
+Owns the order of the images, and what is told of the other files. Nothing is left out unnamed, and all
 damaged images are named at once.
 """
 
@@ -10,17 +10,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from pathlib import Path
-from posixpath import splitext
 from typing import Final
 
-from ....media.files.formats import GIF, SUFFIXES, format_of
+from ....media.files.containers import NestedSource
+from ....media.files.finder import split_images
+from ....media.files.source import Source
 from .examining import ImageFacts
 from .images import Progress, examine_each
-from .opened import NestedSource
-from .source import BatchRejected, Source
-
-SHOWN_MAX: Final = 20
-"""Files that a sentence names."""
+from .source import BatchRejected
 
 SKIPPED: Final = "--skip-damaged leaves them out"
 
@@ -58,14 +55,7 @@ def read_images_of(
     Raises:
         BatchRejected: there is no image, or some are refused and `skip_damaged` is not set. It names all of them.
     """
-    names = [name for name in source.names if name not in beside]
-    pictures = [name for name in names if is_image(source, name)]
-    # Where there are only GIFs, their refusal names the formats that are taken.
-    chosen = [name for name in pictures if not _is_gif(source, name)] or pictures
-    others = sorted(set(names) - set(chosen))
-    if not chosen:
-        got = f"none, only {listed(others)}" if others else "none"
-        raise BatchRejected(str(path), expected="at least one image", got=got)
+    chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []
     damaged: list[BatchRejected] = []
     for found in examine_each(path, source, chosen, on_progress):
@@ -85,22 +75,6 @@ def read_images_of(
     )
 
 
-def is_image(source: Source, name: str) -> bool:
-    """Tell by the ending of its name, so that a damaged image is noticed; other files are looked into."""
-    try:
-        return splitext(name)[1].lower() in SUFFIXES or format_of(source.head(name)) is not None
-    except BatchRejected:
-        return True  # it may be one, and is named among the damaged
-
-
-def _is_gif(source: Source, name: str) -> bool:
-    """Tell whether a file is called a GIF and is one: nothing is wrong with it, but none is ever registered."""
-    try:
-        return name.lower().endswith(tuple(GIF.suffixes)) and format_of(source.head(name)) is GIF
-    except BatchRejected:
-        return False
-
-
 def _size(image: ImageFacts) -> tuple[int, int]:
     return image.width, image.height
 
@@ -117,13 +91,7 @@ def _all_of(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
     """Return one refusal that names every image with its reason."""
     if len(damaged) == 1:
         (only,) = damaged
-        advice = SKIPPED if count > 1 else None
+        advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None
         return BatchRejected(only.what, expected=str(only.expected), got=str(only.got), advice=advice)
     reasons = "; ".join(f"{item.what}: expected {item.expected}, got {item.got}" for item in damaged)
     return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=SKIPPED)
-
-
-def listed(names: Sequence[str]) -> str:
-    """Return names for a sentence: the first ones, and the number of the others."""
-    rest = len(names) - SHOWN_MAX
-    return ", ".join(names[:SHOWN_MAX]) + (f" and {rest:,} more" if rest > 0 else "")

@@ -17,9 +17,9 @@ from facechain.consensus.kinds import StageType
 from facechain.consensus.records import NO_CLUSTER
 from facechain.gan.batch.folder import BatchFacts, encode_images, write_batch
 from facechain.gan.stages import StageRecord, write_stages
+from facechain.media.files import containers
 from facechain.node.client.batch import examining as examining_module
 from facechain.node.client.batch import images as images_module
-from facechain.node.client.batch import source as source_module
 from facechain.node.client.batch.folder import BatchFolder, read_batch, read_objects
 from facechain.node.client.batch.source import BatchRejected
 from support.registry import make_png
@@ -378,7 +378,7 @@ def test_an_archive_of_too_many_files_is_refused_before_it_is_listed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = zipped(tmp_path / "a.zip", {f"{number}.png": make_png(1) for number in range(3)})
-    monkeypatch.setattr(source_module, "FILES_MAX", 2)
+    monkeypatch.setattr(containers, "FILES_MAX", 2)
     monkeypatch.setattr(zipfile, "ZipFile", None)
     with pytest.raises(BatchRejected, match=r"a\.zip: expected at most 2 files"):
         read_batch(path)
@@ -469,12 +469,12 @@ def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path
     assert len(read_batch(folder / "monday" / "images").records) == 5
 
 
-def test_a_gif_beside_the_images_is_left_out(tmp_path: Path) -> None:
+def test_a_gif_is_an_image_of_the_batch(tmp_path: Path) -> None:
     (tmp_path / "0.png").write_bytes(make_png(1))
     (tmp_path / "misnamed.gif").write_bytes(make_png(2))
     Image.new("RGB", (8, 8)).save(tmp_path / "preview.GIF")
     batch = read_batch(tmp_path)
-    assert (batch.names, batch.left_out) == (("0.png", "misnamed.gif"), ("preview.GIF",))
+    assert (batch.names, batch.left_out) == (("0.png", "misnamed.gif", "preview.GIF"), ())
 
 
 def test_manifests_and_stages_that_are_not_read_are_named(tmp_path: Path) -> None:

@@ -1,0 +1,222 @@
+"""A folder or a zip archive as one source, in which the archives inside appear as folders."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from tempfile import SpooledTemporaryFile
+from typing import IO, cast
+
+from ..errors import FileRejected
+from .archive import (
+    MAX_NESTED_BYTES,
+    MAX_NESTING,
+    NESTED_MEMORY_BYTES,
+    ArchiveUnreadable,
+    is_archive_name,
+    open_zip,
+)
+from .formats import MAX_FILE_BYTES, format_of
+from .nesting import ADVICE, NestingBudget
+from .source import FILES_MAX, FolderSource, Source, ZipSource, check_count, unreadable
+
+
+@contextmanager
+def open_container(
+    path: Path,
+    *,
+    keep_broken: bool = False,
+    skip: Path | None = None,
+    error: type[FileRejected] = FileRejected,
+) -> Iterator[Source]:
+    """Open a folder or a zip archive with all archives in it; raise `error` when that fails or passes a limit.
+
+    With `keep_broken`, an archive inside that does not open is a file that cannot be read. The folder `skip` is left out.
+    """
+    with ExitStack() as stack:
+        opener = _Opener(path, stack, keep_broken=keep_broken, error=error)
+        yield opener.expand(
+            FolderSource(path, skip=skip, error=error) if path.is_dir() else opener.open_root()
+        )
+
+
+class _Opener:
+    """Opens the archives below one path, within one budget. `stack` closes them."""
+
+    def __init__(self, root: Path, stack: ExitStack, *, keep_broken: bool, error: type[FileRejected]) -> None:
+        self._root = root
+        self._stack = stack
+        self._keep_broken = keep_broken
+        self._error = error
+        self._budget = NestingBudget()
+        # One file for the copies of all inner archives: neither memory nor descriptors grow with their number.
+        self._copies = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
+        self._lock = threading.Lock()
+
+    def open_root(self) -> ZipSource:
+        """Open the path itself as an archive."""
+        try:
+            return self._open_outer(self._root, self._stack.enter_context(self._root.open("rb")))
+        except OSError as cause:
+            raise unreadable(str(self._root), cause, self._error) from cause
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(self._root), cause) from cause
+
+    def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
+        """Return a source with the archives in it opened; the source itself when it has none."""
+        names = [name for name in source.names if is_archive_name(name) and not _is_misnamed(source, name)]
+        if not names:
+            return source
+        if depth == MAX_NESTING:
+            raise self._error(
+                source.describe(names[0]),
+                expected=f"at most {MAX_NESTING} archives in each other",
+                got="more",
+                advice=ADVICE,
+            )
+        if isinstance(source, ZipSource):
+            try:
+                self._budget.reserve(size for size in map(source.size_of, names) if size <= MAX_NESTED_BYTES)
+            except ArchiveUnreadable as cause:
+                raise self._refusal(str(self._root), cause) from cause
+        nested = NestedSource(source, {name: self._expand_member(source, name, depth) for name in names})
+        check_count(self._root, len(nested.names), self._error)
+        return nested
+
+    def _expand_member(
+        self, source: FolderSource | ZipSource, name: str, depth: int
+    ) -> Source | FileRejected:
+        what = Path(source.describe(name))
+        try:
+            if isinstance(source, ZipSource):
+                inner = self._open_inner(what, source, name)
+            else:
+                inner = self._open_outer(what, self._stack.enter_context(source.open(name)))
+        except ArchiveUnreadable as cause:
+            refusal = self._refusal(str(what), cause)
+            if cause.code == "archive-bomb" or not self._keep_broken:
+                raise refusal from cause
+            return refusal
+        except FileRejected as refusal:
+            if not self._keep_broken:
+                raise
+            return refusal
+        return self.expand(inner, depth + 1)
+
+    def _open_outer(self, what: Path, file: IO[bytes]) -> ZipSource:
+        size = file.seek(0, os.SEEK_END)
+        self._budget.add_outer(size)
+        archive = self._stack.enter_context(open_zip(file, max_members=FILES_MAX))
+        return ZipSource(what, archive, size_bytes=size, error=self._error)
+
+    def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
+        """Copy an archive out of another, since a packed stream cannot be searched."""
+        if source.size_of(name) > MAX_NESTED_BYTES:
+            raise self._error(str(what), expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
+        with self._lock:
+            start = self._copies.seek(0, os.SEEK_END)
+        copy = _Window(self._copies, self._lock, start)
+        with source.open(name) as file:
+            shutil.copyfileobj(file, copy)
+        archive = self._budget.open_inner(cast("IO[bytes]", copy), max_members=FILES_MAX)
+        return ZipSource(
+            what, self._stack.enter_context(archive), size_bytes=copy.size_bytes, error=self._error
+        )
+
+    def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
+        advice = ADVICE if cause.code == "archive-bomb" else None
+        return self._error(what, expected=cause.expected, got=cause.got, advice=advice)
+
+
+def _is_misnamed(source: Source, name: str) -> bool:
+    """Tell whether a file with the ending of an archive is an image."""
+    with suppress(FileRejected):
+        return format_of(source.head(name)) is not None
+    return False
+
+
+class _Window:
+    """A part of a shared file, as a file of its own. It is written once, then read by any thread."""
+
+    def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
+        self._file = file
+        self._lock = lock
+        self._start = start
+        self._position = 0
+        self.size_bytes = 0
+
+    def write(self, data: bytes) -> int:
+        with self._lock:
+            self._file.seek(self._start + self.size_bytes)
+            self._file.write(data)
+        self.size_bytes += len(data)
+        return len(data)
+
+    def read(self, size: int = -1) -> bytes:
+        left = self.size_bytes - self._position
+        if left <= 0:
+            return b""
+        with self._lock:
+            self._file.seek(self._start + self._position)
+            data = self._file.read(left if size < 0 else min(size, left))
+        self._position += len(data)
+        return data
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        position = offset + (0, self._position, self.size_bytes)[whence]
+        if position < 0:
+            raise OSError("a position before the start of the archive")
+        self._position = position
+        return position
+
+    def tell(self) -> int:
+        return self._position
+
+    def seekable(self) -> bool:
+        return True
+
+
+class NestedSource:
+    """A source whose archives are folders."""
+
+    def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
+        self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}
+        archives = {name: each for name, each in found.items() if not isinstance(each, FileRejected)}
+        self._places: dict[str, tuple[Source, str]] = {}
+        for name in outer.names:
+            inner = archives.get(name)
+            if inner is None:
+                self._places[name] = (outer, name)
+            else:
+                self._places |= {f"{name}/{below}": (inner, below) for below in inner.names}
+        self.names = tuple(self._places)
+        packed = (f"{name}/{below}" for name, inner in archives.items() for below in inner.litter)
+        self.litter = (*outer.litter, *packed)
+
+    def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
+        """See :class:`Source`."""
+        source, inside = self._place(name)
+        return source.read(inside, max_bytes=max_bytes)
+
+    def head(self, name: str) -> bytes:
+        """See :class:`Source`."""
+        source, inside = self._place(name)
+        return source.head(inside)
+
+    def _place(self, name: str) -> tuple[Source, str]:
+        if name in self._broken:
+            raise self._broken[name]
+        return self._places[name]
+
+    def describe(self, name: str) -> str:
+        """See :class:`Source`."""
+        source, inside = self._places.get(name, (None, name))
+        return inside if source is None else source.describe(inside)
+
+    def is_packed(self, name: str) -> bool:
+        """Tell whether a file lies in an archive in this source."""
+        return self._places[name][1] != name
