@@ -350,6 +350,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "MARKED_GROWTH_MAX": "media.marks.marked_files:MARKED_GROWTH_MAX",
     },
     "gan.documents": {"write_atomically": "media.files.writing:write_atomically"},
+    "consensus.audit.outcome": {"Heard": "Claim"},
+    "consensus.audit.revocation": {"Said": "RevocationFacts", "Told": "RevocationSource"},
     "gan.errors": {
         "CertificateError": "media.errors:CertificateError",
         "GOT_CHARACTERS_MAX": "media.errors:GOT_CHARACTERS_MAX",

@@ -9,7 +9,7 @@ Source: ``docs/audit.md``.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Protocol
 
@@ -18,13 +18,23 @@ from ..params import read_known_genesis
 from .checkpoint_chain import Link, SeenLink
 from .evidence import Evidence
 from .light import LightClient
-from .outcome import Result, common_result, gathered, gravest, registered, result_of
+from .outcome import Result, author_label, deciding, gathered, gravest, objections, registered, result_of
 from .proofs import Status, Subject, Verdict, verify_evidence
 from .provenance import Story, tell_story
 from .revocation import Cause, Reason, Severity, reasons_of
 from .search import Search
 
-__all__ = ["JudgedClaim", "Judgement", "Own", "Result", "Voucher", "judge", "judge_claim"]
+__all__ = [
+    "JudgedClaim",
+    "Judgement",
+    "Own",
+    "Result",
+    "Voucher",
+    "judge",
+    "judge_claim",
+    "judge_copy",
+    "not_found",
+]
 
 UNVOUCHED_TEXT: Final = "nothing of yours vouches for this chain"
 
@@ -87,6 +97,11 @@ class JudgedClaim:
     """What to remember as the newest link: that of the evidence, or the one known before."""
 
     @property
+    def author(self) -> str:
+        """Who made it, for a sentence; empty when a layer failed."""
+        return "" if self.story is None else author_label(self.story.author, self.story.author_name)
+
+    @property
     def is_of_the_file(self) -> bool:
         """Tell whether this very file was registered, not another one with its pixels."""
         return self.verdict.layers[0].status is Status.PASSED
@@ -105,7 +120,7 @@ class Judgement:
     claims: tuple[JudgedClaim, ...]
     """In the order in which they were given."""
     primary: JudgedClaim | None
-    """The claim to tell about: the file's own if it counts. None without claims."""
+    """The claim to tell about: the one that decides, or the file's own if both are verified. None without claims."""
     search: Search | None = None
     """Where the image was looked for without success."""
 
@@ -127,34 +142,79 @@ def judge(
     ``search`` tells where the image itself was not found. Where that may have gaps, it is neither *not found* nor
     *altered*.
 
-    A claim that does not hold, or that nothing vouches for, condemns no other. All others count: who withdrew the
-    picture is heard, whoever registered it before. A disputed key, or a withdrawn model, speaks against its own claim.
+    Claims that fail, or that nothing vouches for, are left aside. Of the others the oldest decides (`outcome.deciding`).
     """
     judged = tuple(judge_claim(evidence, subject, own) for evidence in claims)
     gaps = () if search is None else search.gaps(own.network_id)
     if not judged:
-        return _not_found(search, gaps)
+        return not_found(search, gaps)
     counting = _counting(judged)
-    result = _common_result(counting)
-    primary = min(counting, key=lambda claim: (not claim.is_of_the_file, claim.result is not result))
-    reasons = gathered(counting, primary)
-    severity = gravest(reasons)
-    if distance is not None and result is Result.VERIFIED:
-        result, severity = Result.ALTERED, Severity.BAD
-        if gaps:
-            result, severity, reasons = Result.CANNOT_TELL, Severity.CAUTION, (*gaps, *reasons)
-    return Judgement(
-        result=result,
-        severity=severity,
-        headline=_headline(result, primary, reasons, _copy_of(primary, distance, change)),
+    primary = deciding(counting)
+    if primary.result is Result.VERIFIED:
+        own_file = (claim for claim in counting if claim.is_of_the_file and claim.result is Result.VERIFIED)
+        primary = next(own_file, primary)
+    reasons = primary.reasons if primary.story is None else gathered(counting, primary)
+    found = Judgement(
+        result=primary.result,
+        severity=gravest(reasons),
+        headline=_headline(primary, reasons),
         reasons=reasons,
         claims=judged,
         primary=primary,
-        search=None if distance is None else search,
+    )
+    if distance is None:
+        return found
+    how = ", ".join(filter(None, (f"distance {distance}", change)))
+    return judge_copy(found, how, search=search, gaps=gaps)
+
+
+def judge_copy(
+    original: Judgement,
+    how: str,
+    *,
+    search: Search | None,
+    gaps: Sequence[Reason],
+    is_confirmed: bool = True,
+    may_be_copy: bool = True,
+) -> Judgement:
+    """Judge an image that is not registered by the judgement on the registered image that it matches.
+
+    Args:
+        original: the judgement on the registered image.
+        how: how it was found, such as `distance 12, mirrored`.
+        search: where the image itself was not found.
+        gaps: why that search may have missed it.
+        is_confirmed: a comparison shows that it is a copy. Otherwise it only resembles the registered image.
+        may_be_copy: False if a comparison found differences and nothing else ties the two. A withdrawal is then
+            reported, but does not become this image's result.
+    """
+    story = None if original.primary is None else original.primary.story
+    if story is None or original.result is Result.UNVOUCHED:
+        return replace(original, search=search)
+    relation = "altered copy of" if is_confirmed else "resembles"
+    headline = f"{relation} registered image {story.record.pixel_hash.hex()}, {how}"
+    is_valid = original.result is Result.VERIFIED
+    if against := objections(original.reasons):
+        headline += (
+            f"; {against}" if is_valid else f"; that one was registered as AI-generated, but {against}"
+        )
+    found = replace(original, headline=headline, search=search)
+    if may_be_copy and not is_valid:
+        return found
+    if not gaps:
+        return replace(found, result=Result.ALTERED, severity=Severity.BAD)
+    it = "it may be an" if is_confirmed else "it"
+    return replace(
+        found,
+        result=Result.CANNOT_TELL,
+        severity=Severity.CAUTION,
+        headline=f"cannot tell whether it is registered itself: {gaps[0].text}; {it} {headline}",
+        reasons=(*gaps, *original.reasons),
     )
 
 
-def _not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
+def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
+    """Judge an image that `search` did not find; `gaps` say why it may have missed it."""
     where = "this network" if search is None else search.where
     headline = f"not registered on {where}"
     if gaps:
@@ -238,34 +298,20 @@ def _unvouched(evidence: Evidence, own: Own) -> Reason:
 
 
 def _counting(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
-    """Return the claims that count: those on a chain that counts, else those that hold, else all."""
+    """Return the claims that count, oldest first: those on a chain that counts, else those that hold, else all."""
     sound = [claim for claim in claims if claim.voucher is not None]
-    return sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims
+    found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims
+    # The order in which a node hands them out is only its word; their heights are proven.
+    return sorted(found, key=lambda claim: 0 if claim.story is None else claim.story.height)
 
 
-def _common_result(claims: Sequence[JudgedClaim]) -> Result:
-    return common_result(claims) if claims[0].voucher is not None else claims[0].result
-
-
-def _copy_of(primary: JudgedClaim, distance: int | None, change: str) -> str:
-    """Return what an altered copy is, nothing for the registered image itself."""
-    if distance is None or primary.story is None:
-        return ""
-    found = f"altered copy of registered image {primary.story.record.pixel_hash.hex()}, distance {distance}"
-    return f"{found}, {change}" if change else found
-
-
-def _headline(result: Result, primary: JudgedClaim, reasons: Sequence[Reason], copy: str) -> str:
-    if result is Result.FAILED or primary.story is None:
+def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
+    if primary.story is None:
         return f"the evidence does not hold: {reasons[0].text}"
-    against = "; ".join(reason.text for reason in reasons[:1] if reason.cause is not Cause.UNVOUCHED)
-    if result is Result.UNVOUCHED:
+    if primary.result is Result.UNVOUCHED:
+        against = objections(reasons)
         return UNVOUCHED_TEXT + (f"; by its own word, {against}" if against else "")
-    if not copy:
-        is_reproduced = bool(primary.story.attestations)
-        return registered(result, reasons, is_reproduced=is_reproduced, is_recoded=primary.verdict.is_recoded)
-    if result in {Result.WITHDRAWN, Result.DISPUTED}:
-        return f"{copy}, but {against}"
-    if result is Result.CANNOT_TELL:
-        return f"cannot tell whether it is registered itself: {against}; it may be an {copy}"
-    return f"{copy}; {against}" if against else copy
+    is_reproduced = bool(primary.story.attestations)
+    return registered(
+        primary.result, reasons, is_reproduced=is_reproduced, is_recoded=primary.verdict.is_recoded
+    )

@@ -9,9 +9,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Protocol
+from typing import Final, Protocol, TypeVar
 
-from .revocation import PICTURE_WITHDRAWN, Cause, Reason, Severity
+from ..base.exit_codes import ExitCode
+from .revocation import Cause, Reason, Severity
+
+KEY_DIGITS: Final = 16
+"""Hex digits of a key in a sentence."""
 
 
 class Result(StrEnum):
@@ -31,14 +35,37 @@ class Result(StrEnum):
     """Not found, or an altered copy, but whoever was asked may not know all registrations."""
     FAILED = "failed"
 
+    @property
+    def exit_code(self) -> ExitCode:
+        """The exit code of an audit with this result."""
+        return _EXIT_CODES.get(self, ExitCode.FAILED)
 
-class Heard(Protocol):
+
+_EXIT_CODES: Final = {
+    Result.VERIFIED: ExitCode.OK,
+    Result.NOT_FOUND: ExitCode.NOT_FOUND,
+    Result.WITHDRAWN: ExitCode.WITHDRAWN,
+    Result.DISPUTED: ExitCode.WITHDRAWN,
+    Result.UNVOUCHED: ExitCode.UNVOUCHED,
+    Result.CANNOT_TELL: ExitCode.UNVOUCHED,
+}
+
+
+class Claim(Protocol):
     """A registration on a chain that counts."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
         """What speaks against it."""
         ...
+
+    @property
+    def author(self) -> str:
+        """Who made it, as `author_label` puts it."""
+        ...
+
+
+AnyClaim = TypeVar("AnyClaim", bound=Claim)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +75,8 @@ class Registration:
     reasons: tuple[Reason, ...]
     is_reproduced: bool = False
     """Another key than its author's attests it."""
+    author: str = ""
+    """As `author_label` puts it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,9 +92,8 @@ class Outcome:
 
 def outcome_of(registrations: Sequence[Registration]) -> Outcome:
     """Judge an image by its registrations on one's own chain, the oldest first; there is at least one."""
-    result = common_result(registrations)
-    primary = next((item for item in registrations if result_of(item.reasons) is result), registrations[0])
-    reasons = gathered(registrations, primary)
+    primary = deciding(registrations)
+    result, reasons = result_of(primary.reasons), gathered(registrations, primary)
     return Outcome(
         result=result,
         severity=gravest(reasons),
@@ -82,26 +110,53 @@ def result_of(reasons: Sequence[Reason]) -> Result:
     return Result.DISPUTED if grave else Result.VERIFIED
 
 
-def common_result(registrations: Sequence[Heard]) -> Result:
-    """Return the result of all registrations on a chain that counts, the oldest first.
+def deciding(registrations: Sequence[AnyClaim]) -> AnyClaim:
+    """Return the registration that decides the result: the oldest, passing over those of disputed keys.
 
-    Who withdrew the picture is heard, whoever registered it before. A disputed key, or a withdrawn model, speaks
-    against its own registration only.
+    Any submitter can register the same pixels again, so a later registration can neither withdraw an image nor undo
+    its withdrawal. A disputed key may have been a thief's, so its registration decides only if there is no other.
     """
-    if any(_withdrawals(item) for item in registrations):
-        return Result.WITHDRAWN
-    results = [result_of(item.reasons) for item in registrations]
-    return Result.VERIFIED if Result.VERIFIED in results else results[0]
+    return next((item for item in registrations if not _is_disputed(item)), registrations[0])
 
 
-def gathered(registrations: Sequence[Heard], primary: Heard) -> tuple[Reason, ...]:
-    """Return what speaks against the image, the gravest first: against the registration told about, then by others."""
-    found = list(primary.reasons)
+def common_result(registrations: Sequence[Claim]) -> Result:
+    """Return the result of all registrations on a chain that counts, the oldest first."""
+    return result_of(deciding(registrations).reasons)
+
+
+def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ...]:
+    """Return the reasons against `primary`, the gravest first, then what other registrations say differently."""
+    own = sorted(primary.reasons, key=lambda reason: -reason.severity)
+    is_valid = result_of(primary.reasons) is Result.VERIFIED
+    others = []
     for item in registrations:
-        for reason in () if item is primary else _withdrawals(item):
-            text = f"{reason.text} (in another registration of the same pixels)"
-            found.append(Reason(cause=reason.cause, severity=reason.severity, text=text))
-    return tuple(sorted(found, key=lambda reason: -reason.severity))
+        grave = [reason.text for reason in item.reasons if reason.severity is Severity.BAD]
+        if item is not primary and (grave or not is_valid):
+            state = (
+                f", and for that registration {', and '.join(grave)}"
+                if grave
+                else " and has not withdrawn it"
+            )
+            others.append(f"{item.author or 'another key'} also registered it{state}")
+    return (
+        *own,
+        *(
+            Reason(cause=Cause.OTHER_REGISTRATION, severity=Severity.CAUTION, text=text)
+            for text in dict.fromkeys(others)
+        ),
+    )
+
+
+def objections(reasons: Sequence[Reason]) -> str:
+    """Return what a headline must say: the gravest reason, and every other registration that disagrees."""
+    others = [reason for reason in reasons[1:] if reason.cause is Cause.OTHER_REGISTRATION]
+    shown = (*reasons[:1], *others)
+    return "; ".join(reason.text for reason in shown if reason.cause is not Cause.UNVOUCHED)
+
+
+def author_label(key: bytes, name: str | None) -> str:
+    """Return how a sentence names an author: by the name that administrators gave the key, else by its first digits."""
+    return name or f"key {key.hex()[:KEY_DIGITS]}…"
 
 
 def gravest(reasons: Sequence[Reason]) -> Severity:
@@ -113,17 +168,14 @@ def registered(
     result: Result, reasons: Sequence[Reason], *, is_reproduced: bool, is_recoded: bool = False
 ) -> str:
     """Return the sentence that matters about a registered image on a chain that counts."""
-    against = reasons[0].text if reasons else ""
+    against = objections(reasons)
     if result is not Result.VERIFIED:
-        return f"registered, but {against}"
+        return f"registered as AI-generated, but {against}"
     reproduced = " and reproduced by an attesting auditor" if is_reproduced else ""
     recoded = "; same pixels, file re-coded" if is_recoded else ""
     what = f"claimed synthetic{reproduced}: registered, verified{recoded}"
     return f"{what}; {against}" if against else what
 
 
-def _withdrawals(registration: Heard) -> tuple[Reason, ...]:
-    """Return what a registration says against the picture itself; the word of a disputed key is not heard."""
-    if any(reason.cause is Cause.KEY_DISPUTED for reason in registration.reasons):
-        return ()
-    return tuple(reason for reason in registration.reasons if reason.cause in PICTURE_WITHDRAWN)
+def _is_disputed(registration: Claim) -> bool:
+    return any(reason.cause is Cause.KEY_DISPUTED for reason in registration.reasons)

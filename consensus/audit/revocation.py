@@ -1,4 +1,4 @@
-"""How a registration stands today: what was withdrawn, whose key is disputed, and in which words that is told.
+"""How a registration stands today: what was withdrawn, whose key is disputed, and in which words that is facts.
 
 Owns the reasons and how much each of them weighs. It reads a :class:`.story.Story`, so it speaks of verified evidence, or
 what a node has on its own chain.
@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from ..kinds import StageType
-from .provenance import StageFact
+
+if TYPE_CHECKING:
+    from .provenance import StageFact
 
 
 class Severity(IntEnum):
@@ -43,6 +45,8 @@ class Cause(StrEnum):
     LAYER_FAILED = "layer-failed"
     SEARCH_INCOMPLETE = "search-incomplete"
     """Whoever was asked may not know all registrations."""
+    OTHER_REGISTRATION = "other-registration"
+    """Another registration of the same pixels disagrees with the one that decides."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,7 +62,7 @@ class Reason:
 
 
 PICTURE_WITHDRAWN: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
-"""Causes that are about the picture, whoever else registered it too."""
+"""Causes that are about the image itself, not about what it was made with."""
 
 _STAGES: Final = {
     StageType.TRAINING: (Cause.MODEL_WITHDRAWN, "its model"),
@@ -66,8 +70,8 @@ _STAGES: Final = {
 }
 
 
-class Told(Protocol):
-    """What is told against a registration; a `Story` has it all."""
+class RevocationSource(Protocol):
+    """What has been stated against a registration; a `Story` has it all."""
 
     @property
     def author(self) -> bytes:
@@ -101,7 +105,7 @@ class Told(Protocol):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Said:
+class RevocationFacts:
     """The same, as a node reads it from its own chain."""
 
     author: bytes
@@ -112,7 +116,7 @@ class Said:
     disputed_since: int | None = None
 
 
-def reasons_of(told: Told) -> tuple[Reason, ...]:
+def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
     """Return what speaks against a registration, the picture's own reasons first."""
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
@@ -121,7 +125,7 @@ def reasons_of(told: Told) -> tuple[Reason, ...]:
     return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told))
 
 
-def reasons_of_statement(told: Told, stage_type: StageType | None) -> tuple[Reason, ...]:
+def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
     """Return what speaks against a batch (None) or a stage itself, its own withdrawal first."""
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:
@@ -129,7 +133,7 @@ def reasons_of_statement(told: Told, stage_type: StageType | None) -> tuple[Reas
     return (*_whole(told, cause, "it"), *_stage_reasons(told.stages), *_disputed(told))
 
 
-def _whole(told: Told, cause: Cause, what: str) -> Iterator[Reason]:
+def _whole(told: RevocationSource, cause: Cause, what: str) -> Iterator[Reason]:
     for by in told.batch_retractions:
         yield _withdrawn(cause, what, *by, told.author)
     if told.retracted_height and not told.batch_retractions:
@@ -146,7 +150,7 @@ def _stage_reasons(stages: Iterable[StageFact]) -> Iterator[Reason]:
             yield _withdrawn(cause, what, *by, fact.author, severity=severity)
 
 
-def _disputed(told: Told) -> Iterator[Reason]:
+def _disputed(told: RevocationSource) -> Iterator[Reason]:
     if told.disputed_since is not None:
         text = f"the key that signed it is disputed from height {told.disputed_since} on"
         yield Reason(cause=Cause.KEY_DISPUTED, severity=Severity.BAD, text=text)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from ...consensus.audit.outcome import Result, result_of
 from ..api.base.snapshot import Snapshot
+from ..blocks.index import RecordPlace
 from ..proofs.open_batches import OpenBatch
 from ..proofs.standing import Standings
 
@@ -38,8 +39,12 @@ class FaceStandings:
     def of_image(self, batch: bytes, index: int, pixel_hash: bytes) -> Result:
         """Return how image `index` of a batch stands; one that waits for a block, or was pruned, has nothing against it."""
         opened = self._open(batch)
+        chain = self._snapshot.chain
         is_named = opened is None or index in opened.named
-        if is_named or len(self._snapshot.chain.claims_of_pixels(pixel_hash, limit=2)) > 1:
+        if is_named or len(chain.claims_of_pixels(pixel_hash, limit=2)) > 1:
+            place = chain.place_of(batch)
+            if place is not None:
+                return self._standings.in_list(RecordPlace(place.height, place.index, index), pixel_hash)
             outcome = self._standings.of_pixels(pixel_hash)
             return Result.VERIFIED if outcome is None else outcome.result
         return self.of_batch(batch)

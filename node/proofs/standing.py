@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ...consensus.audit.evidence import MAX_STATEMENTS
-from ...consensus.audit.outcome import Outcome, Registration, outcome_of
+from ...consensus.audit.outcome import Outcome, Registration, Result, author_label, outcome_of, result_of
 from ...consensus.audit.provenance import StageFact, disputed_since, retractions_of, stage_facts
-from ...consensus.audit.revocation import Reason, Said, reasons_of, reasons_of_statement
+from ...consensus.audit.revocation import Reason, RevocationFacts, reasons_of, reasons_of_statement
 from ...consensus.kinds import PERMISSIONS, Kind, StageType
 from ...consensus.payloads import Stage
 from ...consensus.state import StateView
@@ -22,6 +22,7 @@ from ...consensus.statement import ABSENT, Statement
 from ..blocks.damage import RowDamaged
 from ..blocks.index import ChainReader, Place, RecordPlace
 from .mentions import Mentions
+from .names import names_of
 
 REGISTRATIONS_MAX: Final = 16
 """Of one image that are heard, the oldest first, as in an audit."""
@@ -32,7 +33,7 @@ class _Batch:
     """What the records of a batch have in common."""
 
     id: bytes
-    said: Said
+    said: RevocationFacts
     withdrawals: Mapping[int | None, tuple[Statement, ...]]
 
 
@@ -50,8 +51,22 @@ class Standings:
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
         """Judge an image by all registrations of its pixels; None when this node keeps the records of none."""
         places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
-        told = [reasons for place in places if (reasons := self.of_record(place)) is not None]
-        return outcome_of([Registration(reasons=reasons) for reasons in told]) if told else None
+        names = names_of(self._chain, self._state) if len(places) > 1 else {}
+        found = []
+        for place in places:
+            reasons, batch = self.of_record(place), self._batches[place.place]
+            if reasons is not None and batch is not None:
+                author = author_label(batch.said.author, names.get(batch.said.author))
+                found.append(Registration(reasons=reasons, author=author))
+        return outcome_of(found) if found else None
+
+    def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
+        """Return the result that a list of a batch shows: the image's, unless this registration is itself withdrawn."""
+        own = result_of(self.of_record(place) or ())
+        if own is not Result.VERIFIED or len(self._chain.claims_of_pixels(pixel_hash, limit=2)) == 1:
+            return own
+        outcome = self.of_pixels(pixel_hash)
+        return own if outcome is None else outcome.result
 
     def of_record(self, place: RecordPlace) -> tuple[Reason, ...] | None:
         """Return what speaks against one registration; None when its batch was pruned."""
@@ -90,12 +105,12 @@ class Standings:
         said = self._said(statement.id, self._stages_of_batch(statement))
         return _Batch(statement.id, said, self._mentions.withdrawals(statement.id))
 
-    def _said(self, statement: bytes, stages: tuple[StageFact, ...]) -> Said:
+    def _said(self, statement: bytes, stages: tuple[StageFact, ...]) -> RevocationFacts:
         entry = self._state.stage(statement)
         if entry is None:
             raise RowDamaged(f"state of statement {statement.hex()}")
         roles = (self._state.role(role, entry.author) for role in sorted(PERMISSIONS[entry.kind]))
-        return Said(
+        return RevocationFacts(
             author=entry.author,
             batch_retractions=self._retractions(statement) if entry.retracted_height else (),
             retracted_height=entry.retracted_height,

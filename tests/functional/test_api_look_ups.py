@@ -70,7 +70,7 @@ async def test_image_of_a_retracted_record_says_so() -> None:
         assert gone["claims"][0]["retracted"] is True
         assert (gone["result"], gone["severity"]) == ("withdrawn", "bad")
         assert gone["reasons"] == gone["claims"][0]["reasons"]
-        assert gone["headline"] == f"registered, but {gone['reasons'][0]['text']}"
+        assert gone["headline"] == f"registered as AI-generated, but {gone['reasons'][0]['text']}"
         assert gone["claims"][0]["retraction_reasons"] == ["too close"]
         assert kept["claims"][0]["retracted"] is False
         assert (kept["result"], kept["reasons"]) == ("verified", [])

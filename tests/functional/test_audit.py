@@ -188,7 +188,10 @@ def test_a_proof_under_a_link_needs_nothing_but_the_genesis(
     assert (found["result"], found["vouched_by"]) == ("verified", "links")
     output(capsys, "retract", found["story"]["batch"], "--reason", "a reason", "--key", "sam", "--wait", "1")
     withdrawn = audit(capsys, picture, "--proof", str(proof), code=7)
-    assert withdrawn["headline"] == "registered, but its batch was withdrawn by its author: a reason"
+    assert (
+        withdrawn["headline"]
+        == "registered as AI-generated, but its batch was withdrawn by its author: a reason"
+    )
     again = output(capsys, "verify", picture, str(proof), *network, code=7)
     assert again["reasons"] == withdrawn["reasons"]
     code, err = failure(capsys, "verify", str(path / "00000001.png"), str(path / "00000001.png"))

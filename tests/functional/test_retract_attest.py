@@ -82,7 +82,7 @@ def test_one_image_is_withdrawn_and_the_others_stand(batch: dict[str, Any], caps
     assert story(capsys, image(batch, 1))["record_retractions"] == []
     assert run(["audit", image(batch, 2)]) == 7
     assert capsys.readouterr().out.startswith(
-        "WITHDRAWN: registered, but the image was withdrawn by its author: shows a person\n"
+        "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: shows a person\n"
     )
 
 

@@ -15,6 +15,7 @@ from ....consensus.statement import ABSENT, BatchHeader, Statement
 from ...blocks.index import RecordPlace
 from ...blocks.likeness import Near, Wanted, find_near
 from ...proofs.mentions import Mentions
+from ...proofs.names import names_of
 from ...proofs.open_batches import OpenBatch
 from ...proofs.standing import Standings
 from ..base.limits import (
@@ -84,7 +85,7 @@ def image_view(snapshot: Snapshot, digest: bytes, search: Search | None = None) 
     return {
         "hash": digest.hex(),
         "matched": matched,
-        **standing_view(claims),
+        **standing_view(claims, names_of(snapshot.chain, snapshot.state) if len(claims) > 1 else None),
         "claims": claims,
         "truncated": len(places) == CLAIMS_MAX,
         "height": snapshot.height,

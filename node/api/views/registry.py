@@ -135,7 +135,7 @@ def batch_images_view(
     images = []
     for number in numbers[:limit]:
         record = opened.records[number]
-        reasons = standings.of_record(RecordPlace(place.height, place.index, number))
+        result = standings.in_list(RecordPlace(place.height, place.index, number), record.pixel_hash)
         images.append(
             {
                 "index": number,
@@ -144,7 +144,7 @@ def batch_images_view(
                 "generator_index": record.generator_index,
                 "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
                 "held": objects is not None and record.file_hash in objects,
-                "result": result_of(reasons or ()).value,
+                "result": result.value,
             }
         )
     return {

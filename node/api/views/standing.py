@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from ....consensus.audit.outcome import Outcome, Registration, outcome_of
+from ....consensus.audit.outcome import Outcome, Registration, author_label, outcome_of
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
 
@@ -16,12 +16,13 @@ def reasons_view(reasons: Iterable[Reason]) -> list[JsonObject]:
     ]
 
 
-def standing_view(claims: Sequence[JsonObject]) -> JsonObject:
+def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | None = None) -> JsonObject:
     """Judge an image by its claims, the oldest first; null for all when this node dropped their records."""
     registrations = [
         Registration(
             reasons=tuple(_reason(item) for item in claim["reasons"]),
             is_reproduced=bool(claim["attestations"]),
+            author=_author(bytes.fromhex(claim["author"]), names or {}),
         )
         for claim in claims
         if not claim["pruned"]
@@ -37,6 +38,10 @@ def outcome_view(outcome: Outcome | None) -> JsonObject:
         "headline": None if outcome is None else outcome.headline,
         "reasons": [] if outcome is None else reasons_view(outcome.reasons),
     }
+
+
+def _author(key: bytes, names: Mapping[bytes, str]) -> str:
+    return author_label(key, names.get(key))
 
 
 def _reason(view: JsonObject) -> Reason:

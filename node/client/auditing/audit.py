@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from enum import StrEnum
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from ..base.errors import ExitCode
+from ....consensus.audit.outcome import Result
 from ..base.threads import in_thread
 from .claims import CLAIMS_MAX, JudgedClaims, Ready, Unproven, genesis_of, judge_claims
 from .near_duplicates import LOOKS_ASKED, Likeness, find_likeness
@@ -39,34 +38,6 @@ __all__ = [
     "audit_proof",
     "check_proof",
 ]
-
-
-class Result(StrEnum):
-    """The outcome of an audit, as `consensus.audit.judgement` names it, and its exit code."""
-
-    VERIFIED = "verified"
-    ALTERED = "altered"
-    WITHDRAWN = "withdrawn"
-    DISPUTED = "disputed"
-    UNVOUCHED = "unvouched"
-    NOT_FOUND = "not-found"
-    CANNOT_TELL = "cannot-tell"
-    FAILED = "failed"
-
-    @property
-    def exit_code(self) -> ExitCode:
-        """Return what a shell is told."""
-        return _EXIT_CODES.get(self, ExitCode.FAILED)
-
-
-_EXIT_CODES: Final = {
-    Result.VERIFIED: ExitCode.OK,
-    Result.NOT_FOUND: ExitCode.NOT_FOUND,
-    Result.WITHDRAWN: ExitCode.WITHDRAWN,
-    Result.DISPUTED: ExitCode.WITHDRAWN,
-    Result.UNVOUCHED: ExitCode.UNVOUCHED,
-    Result.CANNOT_TELL: ExitCode.UNVOUCHED,
-}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,7 +124,7 @@ async def audit_image(
             change=likeness.change,
             search=found.judgement.search,
         )
-        if alike.proofs and alike.judgement.result.value != Result.FAILED:
+        if alike.proofs and alike.judgement.result is not Result.FAILED:
             return _audit(alike, digest, image, trusted, likeness)
     return _audit(found, digest, image, trusted)
 
@@ -234,7 +205,7 @@ def _audit(
 ) -> Audit:
     judgement = found.judgement
     return Audit(
-        result=Result(judgement.result.value),
+        result=judgement.result,
         digest=digest,
         image=image,
         network_trusted=trusted is not None,

@@ -156,7 +156,10 @@ def test_a_withdrawn_image_says_who_and_why(key: LedgerKey, who: str) -> None:
     retract = Retract(target=chain.batch.id, record=1, reason="shows a real person")
     found = judge(claims(vouched(chain, (key, retract))), SUBJECT, NETWORK)
     assert (found.result, found.severity) == (Result.WITHDRAWN, Severity.BAD)
-    assert found.headline == f"registered, but the image was withdrawn by {who}: shows a real person"
+    assert (
+        found.headline
+        == f"registered as AI-generated, but the image was withdrawn by {who}: shows a real person"
+    )
 
 
 def test_batch_model_and_data_withdraw_an_image_and_other_stages_do_not() -> None:
@@ -184,13 +187,19 @@ def test_a_withdrawal_whose_statement_is_left_out_is_seen_all_the_same() -> None
     assert len(kept) < len(whole.statements)
     found = judge([replace(whole, statements=tuple(kept))], SUBJECT, NETWORK)
     assert found.result is Result.WITHDRAWN
-    assert found.headline == "registered, but its batch was withdrawn at height 5; the reason is not shown"
+    assert (
+        found.headline
+        == "registered as AI-generated, but its batch was withdrawn at height 5; the reason is not shown"
+    )
 
 
 def test_a_disputed_key_speaks_against_what_it_signed() -> None:
     found = judge(claims(disputed(start())), SUBJECT, NETWORK)
     assert (found.result, found.severity) == (Result.DISPUTED, Severity.BAD)
-    assert found.headline == "registered, but the key that signed it is disputed from height 1 on"
+    assert (
+        found.headline
+        == "registered as AI-generated, but the key that signed it is disputed from height 1 on"
+    )
 
 
 def disputed(chain: Registered, key: LedgerKey = SUBMITTER) -> Registered:
@@ -239,7 +248,10 @@ def test_an_altered_copy_is_told_from_the_image_that_it_looks_like() -> None:
     said = Retract(target=chain.batch.id, record=1, reason="a reason")
     withdrawn = judge(claims(vouched(chain, (SUBMITTER, said))), of_it, NETWORK, distance=4)
     assert withdrawn.result is Result.WITHDRAWN
-    assert withdrawn.headline == f"{altered}, but the image was withdrawn by its author: a reason"
+    assert (
+        withdrawn.headline
+        == f"{altered}; that one was registered as AI-generated, but the image was withdrawn by its author: a reason"
+    )
 
 
 def test_without_a_registration_there_is_nothing_to_judge() -> None:
@@ -275,25 +287,33 @@ def withdraw(number: int, record: int) -> Callable[[Sequence[bytes]], AnyPayload
     return lambda ids: Retract(target=ids[number], record=record, reason="a reason")
 
 
-def test_no_registration_hides_another_ones_withdrawal() -> None:
-    for key, record, number in ((SUBMITTER, 1, 0), (COPYIST, 0, 1)):
-        found = judge(claims(twice((key, withdraw(number, record)))), SUBJECT, NETWORK)
-        assert [claim.result for claim in found.claims].count(Result.VERIFIED) == 1
-        assert found.result is Result.WITHDRAWN
-        assert found.primary is found.claims[number]
-        assert found.headline == "registered, but the image was withdrawn by its author: a reason"
+def test_a_later_submitter_cannot_withdraw_an_image_and_is_named() -> None:
+    both = claims(twice((COPYIST, withdraw(1, 0))))
+    for order in (both, both[::-1]):
+        found = judge(order, SUBJECT, NETWORK)
+        assert found.result is Result.VERIFIED
+        assert found.headline == (
+            f"claimed synthetic: registered, verified; key {COPYIST.public.hex()[:16]}… also registered it, "
+            "and for that registration the image was withdrawn by its author: a reason"
+        )
 
 
-def test_the_file_in_hand_picks_its_registration() -> None:
+def test_a_later_submitter_cannot_undo_a_withdrawal() -> None:
+    found = judge(claims(twice((SUBMITTER, withdraw(0, 1)))), SUBJECT, NETWORK)
+    assert (found.result, found.primary) == (Result.WITHDRAWN, found.claims[0])
+    assert found.headline == (
+        "registered as AI-generated, but the image was withdrawn by its author: a reason; "
+        f"key {COPYIST.public.hex()[:16]}… also registered it and has not withdrawn it"
+    )
+
+
+def test_the_file_in_hand_picks_its_registration_unless_the_oldest_was_withdrawn() -> None:
     both = claims(twice((SUBMITTER, withdraw(0, 1)), same_file=False))
     second = Subject(pixel_hash=SUBJECT.pixel_hash, file_hash=both[1].record.record[32:64])
     found = judge(both, second, NETWORK)
-    assert found.primary is found.claims[1]
-    assert found.result is Result.WITHDRAWN
-    assert found.headline == (
-        "registered, but the image was withdrawn by its author: a reason (in another registration of the same pixels)"
-    )
+    assert (found.result, found.primary) == (Result.WITHDRAWN, found.claims[0])
     clean = judge(claims(twice(same_file=False)), second, NETWORK)
+    assert clean.primary is clean.claims[1]
     assert clean.headline == "claimed synthetic: registered, verified"
 
 

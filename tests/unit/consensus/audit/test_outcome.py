@@ -7,7 +7,7 @@ from facechain.consensus.audit.provenance import StageFact
 from facechain.consensus.audit.revocation import (
     Cause,
     Reason,
-    Said,
+    RevocationFacts,
     Severity,
     reasons_of,
     reasons_of_statement,
@@ -17,11 +17,11 @@ from facechain.consensus.payloads import Stage
 from support.chain import seed
 
 AUTHOR, OTHER = seed("author"), seed("other")
-FINE = Said(author=AUTHOR)
-IMAGE = Said(author=AUTHOR, record_retractions=((AUTHOR, "a person"),))
-BATCH = Said(author=AUTHOR, retracted_height=7)
-DISPUTED = Said(author=AUTHOR, record_retractions=((AUTHOR, "mine"),), disputed_since=3)
-MODEL = Said(
+FINE = RevocationFacts(author=AUTHOR)
+IMAGE = RevocationFacts(author=AUTHOR, record_retractions=((AUTHOR, "a person"),))
+BATCH = RevocationFacts(author=AUTHOR, retracted_height=7)
+DISPUTED = RevocationFacts(author=AUTHOR, record_retractions=((AUTHOR, "mine"),), disputed_since=3)
+MODEL = RevocationFacts(
     author=AUTHOR,
     stages=(
         StageFact(
@@ -34,7 +34,7 @@ MODEL = Said(
 )
 
 
-def outcome(*said: Said, is_reproduced: bool = False) -> Outcome:
+def outcome(*said: RevocationFacts, is_reproduced: bool = False) -> Outcome:
     return outcome_of([Registration(reasons=reasons_of(item), is_reproduced=is_reproduced) for item in said])
 
 
@@ -42,17 +42,18 @@ def outcome(*said: Said, is_reproduced: bool = False) -> Outcome:
     "said, result, severity",
     [
         ((FINE,), Result.VERIFIED, Severity.GOOD),
-        ((FINE, IMAGE), Result.WITHDRAWN, Severity.BAD),
-        ((FINE, BATCH), Result.WITHDRAWN, Severity.BAD),
+        ((FINE, IMAGE), Result.VERIFIED, Severity.CAUTION),
+        ((IMAGE, FINE), Result.WITHDRAWN, Severity.BAD),
+        ((FINE, BATCH), Result.VERIFIED, Severity.CAUTION),
         ((DISPUTED,), Result.WITHDRAWN, Severity.BAD),
-        ((DISPUTED, FINE), Result.VERIFIED, Severity.GOOD),
-        ((MODEL, FINE), Result.VERIFIED, Severity.GOOD),
+        ((DISPUTED, FINE), Result.VERIFIED, Severity.CAUTION),
+        ((MODEL, FINE), Result.WITHDRAWN, Severity.BAD),
         ((MODEL,), Result.WITHDRAWN, Severity.BAD),
-        ((Said(author=AUTHOR, disputed_since=3), MODEL), Result.DISPUTED, Severity.BAD),
+        ((RevocationFacts(author=AUTHOR, disputed_since=3),), Result.DISPUTED, Severity.BAD),
     ],
 )
-def test_all_are_heard_and_a_bad_one_condemns_no_clean_one(
-    said: tuple[Said, ...], result: Result, severity: Severity
+def test_the_oldest_registration_of_an_undisputed_key_decides(
+    said: tuple[RevocationFacts, ...], result: Result, severity: Severity
 ) -> None:
     found = outcome(*said)
     assert (found.result, found.severity) == (result, severity)
@@ -62,15 +63,30 @@ def test_the_headline_names_the_gravest_reason() -> None:
     assert outcome(FINE).headline == "claimed synthetic: registered, verified"
     reproduced = "claimed synthetic and reproduced by an attesting auditor: registered, verified"
     assert outcome(FINE, is_reproduced=True).headline == reproduced
-    assert outcome(IMAGE).headline == "registered, but the image was withdrawn by its author: a person"
-    (reason,) = outcome(IMAGE, BATCH).reasons[1:]
-    assert reason.text == (
-        "its batch was withdrawn at height 7; the reason is not shown (in another registration of the same pixels)"
+    assert (
+        outcome(IMAGE).headline
+        == "registered as AI-generated, but the image was withdrawn by its author: a person"
     )
 
 
+def test_the_headline_names_everybody_who_disagrees() -> None:
+    first, second, third = (
+        Registration(reasons=reasons_of(facts), author=name)
+        for facts, name in ((FINE, "Alice"), (IMAGE, "Bob"), (BATCH, "Carol"))
+    )
+    assert outcome_of([first, second, third]).headline == (
+        "claimed synthetic: registered, verified; "
+        "Bob also registered it, and for that registration the image was withdrawn by its author: a person; "
+        "Carol also registered it, and for that registration its batch was withdrawn at height 7; the reason is not shown"
+    )
+    assert outcome_of([second, first]).headline.endswith(
+        "; Alice also registered it and has not withdrawn it"
+    )
+    assert outcome_of([first, first]).reasons == ()
+
+
 def test_a_batch_and_a_stage_speak_of_themselves() -> None:
-    own = Said(author=AUTHOR, batch_retractions=((OTHER, "stolen"),), stages=MODEL.stages)
+    own = RevocationFacts(author=AUTHOR, batch_retractions=((OTHER, "stolen"),), stages=MODEL.stages)
     text = f"it was withdrawn by administrator {OTHER.hex()}: stolen"
     for stage_type, cause in (
         (None, Cause.BATCH_WITHDRAWN),

@@ -83,7 +83,7 @@ def test_a_node_and_the_evidence_that_it_hands_out_tell_the_same(
     }
 
 
-def test_another_registration_of_the_pixels_is_heard_and_says_where_it_stands() -> None:
+def test_a_later_registration_that_is_withdrawn_is_named_and_decides_nothing() -> None:
     registered = register(FILES)
     payload, header = make_image_batch(FILES[1:])
     second = registered.builder.statement(SUBMITTER, payload, batch=header)
@@ -95,10 +95,11 @@ def test_another_registration_of_the_pixels_is_heard_and_says_where_it_stands() 
         standings = Standings(chain, StateView(chain.reader))
         found = standings.of_pixels(payload.records[0].pixel_hash)
         assert found is not None
-        assert (found.result, found.headline) == (
-            Result.WITHDRAWN,
-            "registered, but the image was withdrawn by its author: no",
-        )
+        assert found.result is Result.VERIFIED
+        assert f"key {SUBMITTER.public.hex()[:16]}… also registered it, and for that" in found.headline
+        pixels = payload.records[0].pixel_hash
+        listed = [standings.in_list(place, pixels) for place in chain.claims_of_pixels(pixels, limit=2)]
+        assert listed == [Result.VERIFIED, Result.WITHDRAWN]
         assert standings.of_record(PLACE) == ()
         assert standings.of_statement(bytes(32)) == ()
 

@@ -283,7 +283,10 @@ def test_the_story_is_told_whole(node: ApiThread) -> None:
     assert content["record_retractions"] == [{"author": SUBMITTER.public.hex(), "reason": "wrong file"}]
     assert [stage["stage_type"] for stage in content["stages"]] == ["training", "dataset", "privacy"]
     page = "\n".join(audit_lines(found))
-    assert "WITHDRAWN: registered, but the image was withdrawn by its author: wrong file\n" in page
+    assert (
+        "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: wrong file\n"
+        in page
+    )
     assert "attested by its own author, which proves nothing" in page
     for text in ("no differential privacy", "faces", "a model (steps 9)", "wrong file", "none covers it yet"):
         assert text in page
@@ -307,7 +310,9 @@ def test_the_story_is_told_whole(node: ApiThread) -> None:
         ADMIN,
     )
     page = "\n".join(audit_lines(by_hash(node, PICTURES[0].pixel_hash)))
-    assert page.startswith("WITHDRAWN: registered, but its batch was withdrawn by its author: all\n")
+    assert page.startswith(
+        "WITHDRAWN: registered as AI-generated, but its batch was withdrawn by its author: all\n"
+    )
     assert "the key that signed it is disputed from height 1 on\n" in page
     assert "the whole batch, at height" in page
     assert "from height 1" in page
@@ -327,7 +332,7 @@ def test_a_withdrawn_model_and_the_words_of_others_are_told(node: ApiThread) -> 
     lines = audit_lines(audit)
     assert (
         lines[0]
-        == "WITHDRAWN: registered, but its model was withdrawn by its author: knows its training data"
+        == "WITHDRAWN: registered as AI-generated, but its model was withdrawn by its author: knows its training data"
     )
     page = "\n".join(lines)
     assert f"a model (steps 9); RETRACTED: knows its training data ({SUBMITTER.public.hex()})" in page
