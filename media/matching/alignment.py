@@ -1,0 +1,202 @@
+"""Where a reference may lie in an image that was cropped, scaled, mirrored, turned or framed.
+
+Three searches propose placements, the cheapest first, and `refine` corrects one to a fraction of a pixel. Whether the
+images agree there is decided in `differences`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import product
+from typing import Final
+
+import cv2
+import numpy as np
+
+from ..pixels.framed import find_framed
+from .working_copy import (
+    Array,
+    Overlay,
+    Placement,
+    SharedGrid,
+    WorkingCopy,
+    blurred,
+    extent,
+    resized,
+    resized_to,
+    to_pixels,
+)
+
+THUMBNAIL_SIDE: Final = 32
+CROP_SEARCH_SIDE: Final = 56
+CROP_SHARES: Final = tuple(0.955**step for step in range(19))
+"""How much of the reference's side a crop may have kept: from all of it to 44%."""
+
+CORRELATION_MIN: Final = 0.3
+"""A proposal that correlates less is not refined."""
+
+KEYPOINT_SIDES: Final = (192, 640)
+"""Least and greatest longer side at which keypoints are detected."""
+
+KEYPOINTS_MAX: Final = 1_000
+KEYPOINT_MATCHES_MIN: Final = 5
+NEAREST_RATIO: Final = 0.8
+"""Lowe's test: a keypoint's match must be this much nearer than the second best."""
+
+REFINING_SIDES: Final = (32, 96, 256)
+REFINING_STEPS: Final = 10
+SETTLED_PIXELS: Final = 0.02
+STRETCH_MAX: Final = 2.5
+"""Greatest change of the aspect ratio."""
+
+SHEAR_MAX: Final = 0.1
+SHARED_PIXELS_MIN: Final = 48
+
+MIRROR: Final = np.array([[-1.0, 0, 1], [0, 1, 0], [0, 0, 1]])
+QUARTER_TURN: Final = np.array([[0.0, -1, 1], [1, 0, 0], [0, 0, 1]])
+
+
+def propose(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
+    """Yield likely placements. Each search runs only when the caller asks for more."""
+    height, width = image.luma.shape
+    boxes = ((0, height, 0, width), *find_framed(image.rgb))
+    views = [view for box in boxes for view in _orientations(image.luma, box)]
+    yield from _as_a_whole(views, reference.luma)
+    yield from _as_a_crop(views, reference.luma)
+    yield from _by_keypoints(image.luma, reference.luma)
+
+
+def refine(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Placement | None:
+    """Return the placement nearby at which the images agree best; None if it is no plausible one."""
+    for side in REFINING_SIDES:
+        if not _is_plausible(placement, image, reference):
+            return None
+        grid = SharedGrid(image.luma, reference.luma, placement, side)
+        for _ in range(REFINING_STEPS):
+            overlay = grid.overlay(placement)
+            if overlay.shared.sum() < SHARED_PIXELS_MIN:
+                return None
+            shift = _step(overlay)
+            placement = placement @ (np.eye(3) + shift)
+            if np.abs(shift).max() * max(overlay.shared.shape) < SETTLED_PIXELS:
+                break
+        if max(overlay.shared.shape) < side:
+            break
+    return placement if _is_plausible(placement, image, reference) else None
+
+
+def _orientations(luma: Array, box: tuple[int, int, int, int]) -> Iterator[tuple[Array, Placement]]:
+    """Yield a small copy of a part in its eight orientations, each with its placement in the image."""
+    (top, bottom, left, right), (height, width) = box, luma.shape
+    part = luma[top:bottom, left:right]
+    view = resized(part, 2 * CROP_SEARCH_SIDE / max(part.shape)).astype(np.float32)
+    placement = np.diag([1 / width, 1 / height, 1]) @ [
+        [right - left, 0, left],
+        [0, bottom - top, top],
+        [0, 0, 1],
+    ]
+    for _ in range(4):
+        yield view, placement
+        yield np.ascontiguousarray(view[:, ::-1]), placement @ MIRROR
+        view, placement = np.ascontiguousarray(np.rot90(view)), placement @ QUARTER_TURN
+
+
+def _detail(luma: Array, width: int, height: int) -> Array:
+    """Return a small copy without its slow changes of brightness, which unrelated images share."""
+    small = resized_to(luma, width, height).astype(np.float32)
+    detail: Array = blurred(small, 0.8) - blurred(small, 4)
+    return detail
+
+
+def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
+    """Yield the view that is most like all of the reference."""
+    wanted = _detail(reference, THUMBNAIL_SIDE, THUMBNAIL_SIDE)
+    scores = [
+        cv2.matchTemplate(wanted, _detail(view, THUMBNAIL_SIDE, THUMBNAIL_SIDE), cv2.TM_CCOEFF_NORMED).item()
+        for view, _ in views
+    ]
+    if max(scores) >= CORRELATION_MIN:
+        yield views[int(np.argmax(scores))][1]
+
+
+def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
+    """Yield the two placements at which a view is most like a part of the reference."""
+    small = resized(reference, CROP_SEARCH_SIDE / max(reference.shape))
+    height, width = small.shape
+    wanted = _detail(small, width, height)
+    found = []
+    for (view, placement), share in product(views, CROP_SHARES):
+        scale = share * min(width / view.shape[1], height / view.shape[0])
+        across, down = round(view.shape[1] * scale), round(view.shape[0] * scale)
+        if min(across, down) >= 8:
+            scores = cv2.matchTemplate(wanted, _detail(view, across, down), cv2.TM_CCOEFF_NORMED)
+            _, score, _, (left, top) = cv2.minMaxLoc(scores)
+            to_view = np.diag([1 / across, 1 / down, 1]) @ [[width, 0, -left], [0, height, -top], [0, 0, 1]]
+            found.append((score, placement @ to_view))
+    found.sort(key=lambda item: -item[0])
+    yield from (placement for score, placement in found[:2] if score >= CORRELATION_MIN)
+
+
+def _keypoints(luma: Array) -> tuple[Array, Array | None, Placement]:
+    """Return SIFT keypoints, their descriptors, and the matrix from unit coordinates to theirs."""
+    side = max(luma.shape)
+    scaled = resized(luma, float(np.clip(side, *KEYPOINT_SIDES)) / side)
+    detector = cv2.SIFT.create(nfeatures=KEYPOINTS_MAX, contrastThreshold=0.01)
+    points, descriptors = detector.detectAndCompute(scaled, None)
+    # Keypoints of equal strength, as in a pattern, are all returned.
+    kept = descriptors[: 2 * KEYPOINTS_MAX] if len(points) >= KEYPOINT_MATCHES_MIN else None
+    return np.array([point.pt for point in points], np.float32), kept, to_pixels(scaled)
+
+
+def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
+    """Yield the placements on which most keypoints agree: of the reference as it is, and mirrored."""
+    targets, described, to_image = _keypoints(image)
+    if described is None:
+        return
+    for source, flip in ((reference, np.eye(3)), (np.ascontiguousarray(reference[:, ::-1]), MIRROR)):
+        points, descriptors, to_source = _keypoints(source)
+        if descriptors is None:
+            return
+        pairs = cv2.BFMatcher().knnMatch(descriptors, described, k=2)
+        matches = [best for best, second in pairs if best.distance < NEAREST_RATIO * second.distance]
+        if len(matches) < KEYPOINT_MATCHES_MIN:
+            continue
+        matrix, agreeing = cv2.estimateAffinePartial2D(
+            points[[match.queryIdx for match in matches]], targets[[match.trainIdx for match in matches]]
+        )
+        if np.count_nonzero(agreeing) >= KEYPOINT_MATCHES_MIN:
+            yield np.linalg.inv(to_image) @ np.vstack([matrix, (0, 0, 1)]) @ to_source @ flip
+
+
+def _step(overlay: Overlay) -> Array:
+    """Return one Gauss-Newton correction of a placement.
+
+    Brightness is fitted along with it. Areas that disagree lose their weight, so that an edit does not pull the rest
+    out of place, as it does with OpenCV's `findTransformECC`.
+    """
+    height, width = overlay.shared.shape
+    image, reference = blurred(overlay.image, 0.8), blurred(overlay.reference, 0.8) / 128 - 1
+    down, across = np.gradient(image)
+    y, x = np.meshgrid(*((np.arange(n, dtype=np.float32) + 0.5) / n for n in (height, width)), indexing="ij")
+    motion = [-slope * term for slope in (across * width, down * height) for term in (x, y, 1)]
+    terms = np.stack([*motion, np.ones_like(x), reference, reference**2]).reshape(9, -1)
+    inner = cv2.erode(overlay.shared.astype(np.float32), np.ones((3, 3)), borderValue=(0,))
+    weights = inner
+    for _ in range(3):
+        weighted = terms * weights.ravel()
+        normal = (weighted @ terms.T).astype(np.float64)
+        # Damped, since an image without structure along one axis does not fix the motion along it.
+        normal += np.diag([1e-4 * normal[:6, :6].max() + 1] * 6 + [1e-3] * 3)
+        solution = np.linalg.solve(normal, weighted @ image.ravel()).astype(np.float32)
+        error = blurred((image - (solution @ terms).reshape(height, width)) ** 2 * inner, 1.5)
+        weights = inner / (1 + error / (4 * np.median(error[overlay.shared]) + 4)) ** 2
+    return np.vstack([solution[:6].reshape(2, 3), np.zeros(3)])
+
+
+def _is_plausible(placement: Placement, image: WorkingCopy, reference: WorkingCopy) -> bool:
+    """Tell whether scaling, turning and mirroring can give a placement."""
+    spans = extent(placement, image.size)
+    if not np.isfinite(placement).all() or spans.min() < 4:
+        return False
+    scales, axes = spans / reference.size, placement[:2, :2] * image.size[:, None] / spans
+    return bool(scales.max() <= STRETCH_MAX * scales.min() and abs(axes[:, 0] @ axes[:, 1]) <= SHEAR_MAX)

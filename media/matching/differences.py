@@ -1,0 +1,144 @@
+"""Where two aligned images differ by more than re-encoding, scaling and a change of colours explain.
+
+The thresholds were chosen on other images than those that docs/benchmarks.md reports on.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+import cv2
+import numpy as np
+
+from .working_copy import Array, Overlay, blurred
+
+SMOOTHING: Final = 0.9
+"""Sigma of the blur under which the images are compared, in pixels of the grid."""
+
+WINDOW: Final = 1.6
+"""Sigma of the neighbourhood over which a difference is averaged."""
+
+LUMA_TOLERANCE: Final = 6.0
+CHROMA_TOLERANCE: Final = 14.0
+"""Levels, of 255, by which an area without contrast may differ."""
+
+CONTRAST_TOLERANCE: Final = 0.35
+"""Share of an area's own contrast that is added, since edges suffer most from compression and scaling."""
+
+TEXTURE_MIN: Final = 1.0
+"""Local contrast, in levels, from which an area says something about the image."""
+
+FITTED_PIXELS_MAX: Final = 8_192
+TO_LUMA_CHROMA: Final = np.array(
+    [[0.299, 0.587, 0.114], [-0.169, -0.331, 0.5], [0.5, -0.419, -0.081]], np.float32
+)
+"""ITU-R BT.601."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Differences:
+    """What the comparison of an overlay found."""
+
+    changed: Array
+    """True where the images differ, on the overlay's grid."""
+    changed_share: float
+    """Of the area that both show."""
+    agreeing_share: float
+    """Of the area with texture, how much is unchanged."""
+    mismatch: float
+    """In the unchanged area, the detail that differs against all detail: 0 for a copy, about 1 for unrelated images."""
+
+
+def find_differences(overlay: Overlay) -> Differences:
+    """Compare the images of an overlay, whose samples are RGB."""
+    # The outermost pixels are mixed with a frame, or with nothing.
+    shared = cv2.erode(overlay.shared.astype(np.uint8), np.ones((3, 3)), borderValue=(0,)).astype(bool)
+    area = _Area(shared)
+    image = area.mean(cv2.transform(overlay.image, TO_LUMA_CHROMA), SMOOTHING)
+    reference = area.mean(cv2.transform(overlay.reference, TO_LUMA_CHROMA), SMOOTHING)
+    expected = _recoloured(reference, image, area)
+    luma, error = image[..., 0], image - expected
+    contrast, expected_contrast = area.contrast(luma), area.contrast(expected[..., 0])
+    tolerated = CONTRAST_TOLERANCE**2 * np.minimum(contrast, expected_contrast)
+    chroma_error = (area.mean(error, WINDOW)[..., 1:] ** 2).sum(axis=2)
+    excess = np.maximum(
+        area.mean(error[..., 0] ** 2, WINDOW) / (LUMA_TOLERANCE**2 + tolerated),
+        chroma_error / (CHROMA_TOLERANCE**2 + tolerated),
+    )
+    changed = _regions(np.where(shared, excess, 0)) & shared
+    textured = shared & (np.maximum(contrast, area.contrast(reference[..., 0])) > TEXTURE_MIN**2)
+    agreeing = textured & ~changed
+    return Differences(
+        changed=changed,
+        changed_share=float(changed.sum() / max(1, shared.sum())),
+        agreeing_share=float(agreeing.sum() / max(1, textured.sum())),
+        mismatch=_mismatch(luma, expected[..., 0], _Area(shared & ~changed), agreeing),
+    )
+
+
+class _Area:
+    """Local statistics that count only the pixels of a mask."""
+
+    def __init__(self, mask: Array) -> None:
+        self.mask = mask
+        self._weights = mask.astype(np.float32)
+
+    def mean(self, samples: Array, sigma: float) -> Array:
+        weights, total = self._weights, blurred(self._weights, sigma) + 1e-6
+        if samples.ndim == 3:
+            weights, total = weights[..., None], total[..., None]
+        found: Array = blurred(samples * weights, sigma) / total
+        return found
+
+    def contrast(self, luma: Array) -> Array:
+        """Return the local variance."""
+        centred = luma - 128
+        found: Array = np.maximum(0, self.mean(centred**2, WINDOW) - self.mean(centred, WINDOW) ** 2)
+        return found
+
+
+def _recoloured(reference: Array, image: Array, area: _Area) -> Array:
+    """Return the reference with the tone curve, colour mix and sharpness that most of the image has."""
+    luma, blue, red = np.moveaxis(reference / 128, 2, 0)
+    luma = luma - 1
+    soft = area.mean(luma, 1.5 * SMOOTHING) - luma
+    bends = [np.maximum(0, luma - knee) for knee in (-0.75, -0.4, 0, 0.4, 0.75)]
+    terms = np.stack([np.ones_like(luma), luma, blue, red, soft, blue * luma, red * luma, *bends], axis=2)
+    chosen = np.flatnonzero(area.mask)
+    if len(chosen) > FITTED_PIXELS_MAX:
+        chosen = np.random.default_rng(0).choice(chosen, FITTED_PIXELS_MAX)
+    known, wanted = terms.reshape(-1, terms.shape[2])[chosen], image.reshape(-1, 3)[chosen]
+    unchanged = np.zeros((terms.shape[2], 3))
+    unchanged[0, 0] = unchanged[1, 0] = unchanged[2, 1] = unchanged[3, 2] = 128
+    solution, weights = unchanged, np.ones(len(chosen))
+    for _ in range(6):
+        weighted = known.T * weights
+        damping = 1e-5 * (weights.sum() + 1) * np.eye(len(unchanged))
+        solution = unchanged + np.linalg.solve(
+            weighted @ known + damping, weighted @ (wanted - known @ unchanged)
+        )
+        error = ((wanted - known @ solution) ** 2).sum(axis=1)
+        weights = 1 / (1 + error / (4 * np.median(error) + 9))
+    expected: Array = terms @ solution.astype(np.float32)
+    return expected
+
+
+def _regions(excess: Array) -> Array:
+    """Return the areas that exceed the tolerance, with their fainter surroundings and the gaps between them."""
+    _, labels = cv2.connectedComponents((excess > 0.5).astype(np.uint8))
+    changed = np.isin(labels, np.unique(labels[excess > 1])).astype(np.uint8)
+    gap = max(excess.shape) // 64 * 2 + 1
+    return cv2.morphologyEx(changed, cv2.MORPH_CLOSE, np.ones((gap, gap))).astype(bool)
+
+
+def _mismatch(luma: Array, expected: Array, area: _Area, counted: Array) -> float:
+    """Return how much of the detail differs. Strong edges are capped, so that an outline alone does not decide."""
+    if not counted.any():
+        return 1.0
+    sigma = max(2.0, max(luma.shape) / 64)
+    left, right = (area.mean(plane, sigma / 3) - area.mean(plane, sigma) for plane in (luma, expected))
+    energy = area.mean(left**2 + right**2, sigma)
+    weights = (1 / (energy + 25))[counted]
+    differing = ((left - right) ** 2)[counted] @ weights
+    return float(np.sqrt(differing / ((left**2 + right**2)[counted] @ weights + 1e-6)))

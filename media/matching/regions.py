@@ -1,0 +1,62 @@
+"""The rectangles in which an image differs from a reference, as corners in the unit coordinates of both."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import cv2
+import numpy as np
+
+from .working_copy import Array, Placement, WorkingCopy, resized, to_pixels
+
+SURROUNDINGS_SIDE: Final = 384
+ADDED_SHARE_MIN: Final = 0.08
+"""Less of an image than this beyond the reference is an edge, whatever it shows."""
+
+PLAIN_SHARE_MIN: Final = 0.4
+"""A frame or a page has at least this share of pixels that are like all their neighbours."""
+
+PLAIN_LEVELS: Final = 2
+
+
+def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array, Array]]:
+    """Yield each connected area of a mask over the reference: in the image, and in the reference."""
+    height, width = changed.shape
+    for left, top, across, down, _ in cv2.connectedComponentsWithStats(changed.astype(np.uint8))[2][
+        1:
+    ].tolist():
+        corners = _corners(left / width, top / height, (left + across) / width, (top + down) / height)
+        yield placement @ corners, corners
+
+
+def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
+    """Yield the sides on which the image goes on beyond the reference, unless that is a frame or a page.
+
+    A photograph is not the same as a registered image that is only a part of it.
+    """
+    luma = resized(image.luma, min(1.0, SURROUNDINGS_SIDE / max(image.luma.shape)))
+    placed = placement @ _corners(0, 0, 1, 1)
+    inside = np.zeros(luma.shape, np.uint8)
+    cv2.fillConvexPoly(inside, np.rint((to_pixels(luma) @ placed)[:2].T).astype(np.int32), (1,))
+    outside = cv2.dilate(inside, np.ones((5, 5))) == 0
+    if outside.mean() < ADDED_SHARE_MIN:
+        return
+    is_plain = cv2.morphologyEx(luma, cv2.MORPH_GRADIENT, np.ones((3, 3))) <= PLAIN_LEVELS
+    if is_plain[outside].mean() >= PLAIN_SHARE_MIN:
+        return
+    (left, top), (right, bottom) = placed[:2].min(axis=1).clip(0, 1), placed[:2].max(axis=1).clip(0, 1)
+    for side in ((0, 0, 1, top), (0, bottom, 1, 1), (0, top, left, bottom), (right, top, 1, bottom)):
+        if min(side[2] - side[0], side[3] - side[1]) > 0.01:
+            yield _corners(*side), np.linalg.inv(placement) @ _corners(*side)
+
+
+def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
+    """Return left, top, right and bottom of the pixels that corners enclose in an image of some size."""
+    points = np.rint(corners[:2].clip(0, 1).T * size).astype(int)
+    (left, top), (right, bottom) = points.min(axis=0).tolist(), points.max(axis=0).tolist()
+    return left, top, right, bottom
+
+
+def _corners(left: float, top: float, right: float, bottom: float) -> Array:
+    return np.array([[left, right, right, left], [top, top, bottom, bottom], [1, 1, 1, 1]], np.float64)

@@ -1,0 +1,117 @@
+"""Bounded copies of two images, and their overlap on one grid of pixels.
+
+A placement is a 3 x 3 affine matrix from the reference to the image. It maps unit coordinates, in which either image
+reaches from (0, 0) to (1, 1), so it is valid at every resolution.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from ..pixels.image import Pixels
+
+Array = NDArray[Any]
+Placement = NDArray[np.float64]
+
+WORKING_SIDE_PIXELS: Final = 1_280
+"""Longer side to which a larger image is reduced before anything else."""
+
+GRID_SIDE_MIN: Final = 8
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkingCopy:
+    """An image of at most `WORKING_SIDE_PIXELS` a side, with 8 bits a sample."""
+
+    rgb: Array
+    luma: Array
+
+    @classmethod
+    def of(cls, pixels: Pixels) -> Self:
+        """Reduce decoded pixels."""
+        samples = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+        rgb = resized(samples, min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
+        return cls(rgb=rgb, luma=cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
+
+    @property
+    def size(self) -> Array:
+        """Width and height."""
+        return np.array(self.luma.shape[::-1], np.float64)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Overlay:
+    """Both images on a grid that covers the reference, as float32."""
+
+    image: Array
+    reference: Array
+    shared: Array
+    """True where the image shows the reference."""
+
+
+def resized(samples: Array, scale: float) -> Array:
+    """Return an image at another scale, with at least one pixel a side."""
+    height, width = samples.shape[:2]
+    return resized_to(samples, round(width * scale), round(height * scale))
+
+
+def resized_to(samples: Array, width: int, height: int) -> Array:
+    """Return an image at another size: averaged where it shrinks, interpolated where it grows."""
+    width, height = max(1, width), max(1, height)
+    if samples.shape[:2] == (height, width):
+        return samples
+    shrinks = width * height < samples.shape[0] * samples.shape[1]
+    return cv2.resize(samples, (width, height), interpolation=cv2.INTER_AREA if shrinks else cv2.INTER_CUBIC)
+
+
+def blurred(samples: Array, sigma: float) -> Array:
+    """Return an image under a Gaussian blur."""
+    return cv2.GaussianBlur(samples, (0, 0), sigma)
+
+
+def to_pixels(samples: Array) -> Placement:
+    """Return the matrix from unit coordinates to those of an array, where the first pixel's centre is (0, 0)."""
+    height, width = samples.shape[:2]
+    return np.array([[width, 0, -0.5], [0, height, -0.5], [0, 0, 1]], np.float64)
+
+
+def extent(placement: Placement, image_size: Array) -> Array:
+    """Return how many pixels of the image the width and the height of the reference take."""
+    lengths: Array = np.linalg.norm(placement[:2, :2] * image_size[:, None], axis=0)
+    return lengths
+
+
+class SharedGrid:
+    """Two images at the resolution of the coarser one, or at `side_max` pixels a side if that is less."""
+
+    def __init__(self, image: Array, reference: Array, placement: Placement, side_max: int) -> None:
+        image_size, size = np.array(image.shape[1::-1]), np.array(reference.shape[1::-1])
+        spans = extent(placement, image_size)
+        scale = min(1.0, side_max / size.max(), float((spans / size).min()))
+        width, height = np.maximum(GRID_SIDE_MIN, np.rint(size * scale)).astype(int).tolist()
+        self._reference = resized_to(reference, width, height).astype(np.float32)
+        # Pixels of the image for each pixel of the grid, along the image's axes.
+        steps = np.linalg.norm(placement[:2, :2] * image_size[:, None] / (width, height), axis=1)
+        reduced = np.rint(image_size / np.maximum(1.0, steps)).astype(int).tolist()
+        self._image = resized_to(image, *reduced).astype(np.float32)
+
+    def overlay(self, placement: Placement) -> Overlay:
+        """Lay the image over the reference."""
+        matrix = (to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference)))[:2]
+        height, width = self._reference.shape[:2]
+        inverse = cv2.WARP_INVERSE_MAP
+        image = cv2.warpAffine(
+            self._image,
+            matrix,
+            (width, height),
+            flags=cv2.INTER_CUBIC | inverse,
+            borderMode=cv2.BORDER_REPLICATE,
+        )
+        ones = np.ones(self._image.shape[:2], np.float32)
+        covered = cv2.warpAffine(ones, matrix, (width, height), flags=cv2.INTER_LINEAR | inverse)
+        return Overlay(image=image, reference=self._reference, shared=covered > 0.8)
