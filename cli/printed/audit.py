@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from ...consensus.audit.privacy_claims import epsilon_warning
 from ...node.client.auditing.audit import Audit, Claim, Result
 from ..common.output import columns, facts
 from .audit_privacy import privacy_line
@@ -172,6 +173,7 @@ def _stage_json(fact: StageFact | None) -> dict[str, Any] | None:
         "name": fact.stage.name,
         "artifact": fact.stage.artifact.hex(),
         "details": dict(fact.stage.details),
+        "warning": epsilon_warning(dict(fact.stage.details)),
         "retractions": [{"author": author.hex(), "reason": reason} for author, reason in fact.retractions],
     }
 
@@ -294,6 +296,8 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
     if fact is None:
         return NONE
     line = _stage_facts(fact.stage)
+    if warning := epsilon_warning(dict(fact.stage.details)):
+        line += f"; WARNING: {warning}"
     if fact.author != author:
         line += f", said by {fact.author.hex()}"
     return "; ".join((line, *(f"RETRACTED: {reason} ({by.hex()})" for by, reason in fact.retractions)))

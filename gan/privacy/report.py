@@ -14,6 +14,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from ...consensus.audit.privacy_claims import DRAWS, epsilon_warning
 from ...consensus.kinds import StageType
 from ..batch.filter import DEFAULT_FALSE_MATCH_RATE, ReferenceFilter
 from ..data.datasets import FaceSet, Pixels, split_by_identity
@@ -46,7 +47,7 @@ DEFAULT_PROBES = 3_000
 PLANTED = 200
 """Training faces that the release filter is shown as if they had been generated; so many again mirrored."""
 
-STATED = ("dp_epsilon", "dp_delta", "dp_unit")
+STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS)
 """What the privacy record repeats of the training record that it links to; a record has few details."""
 
 Step = Callable[[str], object]
@@ -81,11 +82,13 @@ class PrivacyReport:
         if not self.guarantee:
             return NO_GUARANTEE
         found = self.guarantee
-        return f"ε = {found['dp_epsilon']}, δ = {found['dp_delta']} per {found['dp_unit']}"
+        stated = f"ε = {found['dp_epsilon']}, δ = {found['dp_delta']} per {found['dp_unit']}"
+        warning = epsilon_warning(found)
+        return stated if warning is None else f"{stated}, but {warning}; train it again"
 
     @property
     def bounds(self) -> Mapping[float, float]:
-        """Per false positive rate, the share of records that the guarantee lets any attack find; empty without."""
+        """Per false positive rate, the share of records that the guarantee lets any attack find; empty without one."""
         return _bounds(self.guarantee)
 
     def to_json(self) -> dict[str, object]:
@@ -93,6 +96,7 @@ class PrivacyReport:
         return {
             "statement": self.statement,
             "guarantee": dict(self.guarantee),
+            "warning": epsilon_warning(self.guarantee),
             "bounds": [{"fpr": rate, "tpr_at_most": found} for rate, found in self.bounds.items()],
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
@@ -249,7 +253,7 @@ def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
 
 
 def _bounds(guarantee: Mapping[str, str]) -> dict[float, float]:
-    if not guarantee:
+    if not guarantee or epsilon_warning(guarantee):
         return {}
     epsilon, delta = float(guarantee["dp_epsilon"]), float(guarantee["dp_delta"])
     return {rate: most_found(rate, epsilon=epsilon, delta=delta) for rate in FALSE_POSITIVE_RATES}

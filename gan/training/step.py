@@ -157,10 +157,8 @@ class Trainer:
             fake = self._generate(latents[self._share].to(where))
             if config.shift:
                 moves = torch.randint(2 * config.shift + 1, (2, config.batch, 2), generator=draw)
-                real, fake = (
-                    shifted(images, by[self._share], reach=config.shift)
-                    for images, by in zip((real, fake), moves, strict=True)
-                )
+                real = self._shift_real(real, moves[0, self._share])
+                fake = shifted(fake, moves[1, self._share], reach=config.shift)
         if learns and config.loss.single_pass:
             self._update_both(real, fake, noise)
         else:
@@ -170,6 +168,9 @@ class Trainer:
         self.step += 1
         self.average.update(self.generator, images_seen=self.images_seen, batch=config.batch)
         self._counted += 1
+
+    def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
+        return shifted(real, moves, reach=self.config.shift)
 
     def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
         """Both updates from one pass: the generator learns from the discriminator as it was before this step."""

@@ -46,6 +46,7 @@ _STAGE_FIELDS: Final = {
     "artifact": maybe(HEX),
     "inputs": some(HEX),
     "details": {"type": "object", "additionalProperties": TEXT},
+    "warning": maybe(TEXT),
 }
 _NAMED_STAGE: Final[Schema] = {
     "anyOf": [
@@ -421,7 +422,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             truncated=FLAG,
             steps=some(
                 record(
-                    "batch", "stage_type", "name", "artifact", "details",
+                    "batch", "stage_type", "name", "artifact", "details", "warning",
                     id=HEX,
                     kind=TEXT,
                     author=HEX,

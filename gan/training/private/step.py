@@ -3,6 +3,9 @@
 A step: every record (an image, or a person by one of their images) is in with the same probability; the
 gradients of their scores are clipped one by one and added; Gaussian noise is added; then the gradient on
 generated images, which no record has touched, joins it. Scores of real images are never written anywhere.
+
+The accountant assumes that one more record changes this sum by at most the clipping norm. So whatever is random about a
+real image is drawn from the secret for its record, and the public stream of the step never depends on the sample.
 """
 
 from __future__ import annotations
@@ -18,17 +21,18 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
+from ....consensus.audit.privacy_claims import BY_POSITION, DRAWS, PER_RECORD
 from ...data.datasets import HALF_RANGE, FaceSet
 from ...device import Device
 from ...errors import CheckpointError, ConfigError, PrivacyError
 from ...model.checkpoints import newest_state
 from ...model.config import PrivacyUnit, TrainingConfig
 from ..distributed import Group
-from ..step import FLIPPED, Trainer, derive
+from ..step import FLIPPED, Trainer, derive, shifted
 from .accounting import ACCOUNTANT, Mechanism, check_delta, least_noise, sample_rate, spending, steps_within
 from .clipping import clipped_sum
 from .recipe import check_recipe
-from .secret import Secret, SecretFolder
+from .secret import UNIT_BITS, Secret, SecretFolder
 
 CHUNK: Final = 64
 """Images that are clipped at a time: what each layer of the discriminator gets is held for so many."""
@@ -111,6 +115,7 @@ class PrivateTrainer(Trainer):
         check_recipe(config)
         super().__init__(config, faces.images, device)
         self._secret = secret
+        self._drawn = PER_RECORD
         self._records = records_of(faces, config.privacy.unit)
         self.mechanism = Mechanism(
             noise_multiplier=config.privacy.noise_multiplier,
@@ -155,10 +160,21 @@ class PrivateTrainer(Trainer):
             )
         return self._secret
 
+    def _members(self) -> Indices:
+        """Numbers of the records in this step."""
+        return self._draws().sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
+
+    def _words(self, purpose: str) -> NDArray[np.uint64]:
+        """A secret random word for each record in this step, whichever other records are in it."""
+        return self._draws().words(purpose, self.step, len(self._records))[self._members()]
+
+    def _uniform(self, purpose: str) -> Tensor:
+        """The same as float64 values from 0 up to, but without, 1."""
+        return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
+
     def _real_batch(self, draw: torch.Generator) -> Tensor:
-        secret = self._draws()
-        members = secret.sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
-        which = secret.words("image", self.step, len(self._records))[members]
+        """Leaves `draw` untouched: the latents come from it next."""
+        members, which = self._members(), self._words("image")
         chosen = [
             self._records[m][int(w % len(self._records[m]))] for m, w in zip(members, which, strict=True)
         ]
@@ -166,9 +182,15 @@ class PrivateTrainer(Trainer):
         numbers = torch.tensor(chosen, dtype=torch.int64, device=where)
         batch = self._images[numbers].float().div_(HALF_RANGE).sub_(1.0)
         if self.config.flip:
-            flips = (torch.rand(len(chosen), generator=draw) < FLIPPED).to(where)
+            flips = (self._uniform("flip") < FLIPPED).to(where)
             batch = torch.where(flips[:, None, None, None], batch.flip(3), batch)
         return batch
+
+    def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
+        """Ignores `moves`, which are by position in the batch."""
+        reach = self.config.shift
+        own = torch.stack([self._uniform("shift-row"), self._uniform("shift-column")], dim=1)
+        return shifted(real, (own * (2 * reach + 1)).long(), reach=reach) if len(real) else real
 
     def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
         private = self._private_gradient(real)
@@ -199,10 +221,10 @@ class PrivateTrainer(Trainer):
 
     def _clipped_sums(self, real: Tensor) -> Iterator[list[Tensor]]:
         """Sums over a few images at a time."""
-        labels = torch.Generator().manual_seed(derive(self.config.seed, "labels", self.step))
-        smoothing = torch.rand(len(real), generator=labels).to(real.device)
         low = self.config.loss.real_label_low
-        targets = low + (1.0 - low) * smoothing
+        targets = (low + (1.0 - low) * self._uniform("label") if low < 1.0 else torch.ones(len(real))).to(
+            real
+        )
         for images, target in zip(torch.split(real, CHUNK), torch.split(targets, CHUNK), strict=True):
             if len(images):
 
@@ -252,13 +274,14 @@ class PrivateTrainer(Trainer):
             "dp_clip": privacy.clip,
             "dp_steps": self.step,
             "dp_accountant": ACCOUNTANT,
+            DRAWS: self._drawn,
         }
 
     def state(self) -> dict[str, object]:
         """See `Trainer`; the secret is not in it, only what tells it from another."""
         history = [self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]
         fingerprint = "" if self._secret is None else self._secret.fingerprint
-        return {**super().state(), "dp_history": [history], "dp_secret": fingerprint}
+        return {**super().state(), "dp_history": [history], "dp_secret": fingerprint, DRAWS: self._drawn}
 
     def restore(self, state: Mapping[str, object]) -> None:
         """See `Trainer`; refuses another data set's rate and another run's secret."""
@@ -268,6 +291,7 @@ class PrivateTrainer(Trainer):
             raise CheckpointError(
                 "the accountant's history", expected=str(expected), got=str(state.get("dp_history"))
             )
+        self._drawn = str(state.get(DRAWS, BY_POSITION if self.step else PER_RECORD))
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(

@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from ....consensus.audit.names import name_in
+from ....consensus.audit.privacy_claims import epsilon_warning
 from ....consensus.kinds import RoleAction
 from ....consensus.payloads import (
     AnyPayload,
@@ -172,6 +173,7 @@ def stage_view(stage: Stage) -> JsonObject:
         "artifact": reference(stage.artifact),
         "inputs": [item.hex() for item in stage.inputs],
         "details": dict(stage.details),
+        "warning": epsilon_warning(dict(stage.details)),
     }
 
 

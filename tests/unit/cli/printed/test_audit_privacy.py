@@ -5,8 +5,11 @@ from importlib.resources import files
 
 import pytest
 
+from facechain.cli.printed.audit import _stage_line
 from facechain.cli.printed.audit_privacy import privacy_line
+from facechain.consensus.audit.provenance import StageFact
 from facechain.consensus.kinds import StageType
+from facechain.node.api.views.statements import stage_view
 from support.chain import make_stage
 
 ATTACKS = {
@@ -50,3 +53,14 @@ def test_the_embedded_generators_record_is_a_short_line() -> None:
     line = privacy_line(make_stage(StageType.PRIVACY, name=privacy["name"], **dict(privacy["details"])))
     assert line.startswith("no differential privacy; attacks that succeed: discriminator by image (AUC 0.6")
     assert len(line) < 250
+
+
+@pytest.mark.parametrize("stage_type", [StageType.TRAINING, StageType.PRIVACY])
+@pytest.mark.parametrize(
+    "details, is_warned", [({}, False), (GUARANTEE, True), (GUARANTEE | {"dp_draws": "per record"}, False)]
+)
+def test_an_epsilon_of_an_earlier_release_gets_a_warning(stage_type, details, is_warned) -> None:
+    stage = make_stage(stage_type, name="run", **details)
+    fact = StageFact(id=bytes(32), author=bytes(32), stage=stage, retractions=())
+    assert ("not established" in _stage_line(fact, bytes(32))) is is_warned
+    assert ("not established" in (stage_view(stage)["warning"] or "")) is is_warned
