@@ -392,6 +392,15 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Source": "media.files.source:Source",
         "SubSource": "media.files.source:SubSource",
     },
+    "media.marks.manifest": {
+        "FINGERPRINT_BITS": "media.marks.iscc:FINGERPRINT_BITS",
+        "FINGERPRINT_SIDE": "media.marks.iscc:FINGERPRINT_SIDE",
+        "fingerprint": "media.marks.iscc:fingerprint",
+    },
+    "media.marks.manifest_store": {
+        "IMAGE_CODE": "media.marks.iscc_units:IMAGE_CODE",
+        "UNIT_HEAD_BYTES": "media.marks.iscc_units:UNIT_HEAD_BYTES",
+    },
 }
 """Single names that a module no longer defines, by the module's present path or its path in `PARTED`.
 

@@ -4,12 +4,12 @@ Owns the words: how the picture was made, the registration that it belongs to, a
 is found again after a program has removed it. A registration holds the hash of the finished file, so the manifest
 cannot name the batch or the block.
 
-Source: the manifests that c2pa-rs accepts; C2PA's list of soft binding algorithms.
+Source: the C2PA specification and its list of soft binding algorithms; the additional requirements of C2PA's conformance
+programme, version 0.2.
 """
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -17,14 +17,15 @@ from typing import Any, Final
 from ...consensus.base.hashing import sha256
 from ..pixels.image import Pixels, pixel_hash
 from ..pixels.perceptual import perceptual_hash
+from .iscc import describe_binding
 from .source_field import TRAINED
 from .trustmark_code import TRUSTMARK, binding_of
 
 REGISTRATION: Final = "org.facechain.registration"
 FINGERPRINT: Final = "io.iscc.v0"
 """The fingerprint's name in C2PA's list of soft bindings. Readers refuse a manifest with one that is not in it."""
-FINGERPRINT_BITS: Final = 256
-FINGERPRINT_SIDE: Final = 32
+SPEC_VERSION: Final = "2.4.0"
+"""Of the C2PA specification that these manifests follow."""
 EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
 WATERMARK: Final = "watermark"
@@ -62,8 +63,13 @@ def describe_registration(
     return {name: value.hex() for name, value in told.items() if value is not None}
 
 
-def define_manifest(pixels: Pixels, registration: dict[str, str], *, has_earlier: bool) -> dict[str, Any]:
-    """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`."""
+def define_manifest(
+    pixels: Pixels, registration: dict[str, str], *, has_earlier: bool, file: bytes | None = None
+) -> dict[str, Any]:
+    """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`.
+
+    `file`: the bytes into which the manifest will be put.
+    """
     from ... import __version__
 
     actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": TRAINED}]
@@ -77,33 +83,21 @@ def define_manifest(pixels: Pixels, registration: dict[str, str], *, has_earlier
     if TRUSTMARKED in registration:
         actions.append({"action": "c2pa.watermarked.bound"})
     assertions = [
-        ("c2pa.actions.v2", {"actions": actions}),
+        ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
         (REGISTRATION, registration),
-        *(("c2pa.soft-binding", binding) for binding in _bindings(pixels, registration)),
+        *(("c2pa.soft-binding", binding) for binding in _bindings(pixels, file, registration)),
     ]
     return {
-        "claim_generator_info": [{"name": "facechain", "version": __version__}],
+        "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
         "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
     }
 
 
-def _bindings(pixels: Pixels, registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield the soft bindings; C2PA's library writes no bytes, and reads text as their values."""
-    values = {FINGERPRINT: base64.b64encode(fingerprint(pixels)).decode()}
+def _bindings(
+    pixels: Pixels, file: bytes | None, registration: Mapping[str, str]
+) -> Iterator[dict[str, Any]]:
+    """Yield the soft bindings. The value of a TrustMark is text, as Adobe's tools write and read it."""
+    yield {"alg": FINGERPRINT, **describe_binding(pixels, file)}
     if TRUSTMARKED in registration:
-        values[TRUSTMARK] = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
-    for algorithm, value in values.items():
-        yield {"alg": algorithm, "blocks": [{"scope": {}, "value": value}]}
-
-
-def fingerprint(pixels: Pixels) -> bytes:
-    """Return the Image-Code of a picture: two bytes of header and 256 bits."""
-    import iscc_lib
-    from PIL import Image, ImageChops
-
-    picture = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
-    plain = Image.new("RGB", picture.size, picture.getpixel((0, 0)))
-    without_border = picture.crop(ImageChops.difference(picture, plain).getbbox())
-    grey = without_border.convert("L").resize((FINGERPRINT_SIDE,) * 2, Image.Resampling.BICUBIC)
-    code = iscc_lib.gen_image_code_v0(grey.tobytes(), FINGERPRINT_BITS)["iscc"].removeprefix("ISCC:")
-    return base64.b32decode(code + "=" * (-len(code) % 8))
+        value = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
+        yield {"alg": TRUSTMARK, "blocks": [{"scope": {}, "value": value}]}

@@ -20,14 +20,11 @@ from ...consensus.base.errors import DecodeError
 from ..files.formats import AVIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..pixels.picture import open_picture
 from .cbor import read_cbor
+from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
 """ISO 24138, as C2PA's list of soft binding algorithms calls it."""
 
-IMAGE_CODE: Final = bytes([0x21, 0x07])
-"""Header of an ISCC unit with 256 bits about how a picture looks."""
-
-UNIT_HEAD_BYTES: Final = 2
 SAID_BYTES_MAX: Final = 2**18
 """Of all that is decoded of a manifest: lists without content take 64 times their size in memory."""
 
@@ -99,6 +96,7 @@ def read_manifest(store: bytes) -> Manifest:
             for label, item in said.items()
             if label.startswith(SOFT_BINDING)
             for block in _maps(item, "blocks")
+            if not block.get("scope")  # a scope names a part of the image
         ),
     )
 
@@ -108,22 +106,6 @@ def newest_alone(store: bytes) -> bytes:
     content = _inside(store)
     boxes = [_box(kind, inner) for kind, inner in _boxes(content)]
     return _box(b"jumb", boxes[0] + boxes[-1])
-
-
-def read_image_codes(value: bytes) -> tuple[bytes, ...]:
-    """Return the units about a picture's look in a value of `FINGERPRINT`, which is one unit or several in a row.
-
-    Source: IEP-0020 of the ISCC Foundation. Units of other kinds and lengths are passed over.
-    """
-    found, at = [], 0
-    while at + UNIT_HEAD_BYTES <= len(value):
-        head = value[at : at + UNIT_HEAD_BYTES]
-        at += UNIT_HEAD_BYTES
-        size = 4 * ((head[1] & 0x0F) + 1)
-        if head == IMAGE_CODE and at + size <= len(value):
-            found.append(value[at : at + size])
-        at += size
-    return tuple(found)
 
 
 def _assertions(manifest: bytes) -> Iterator[tuple[str, dict[str, Any]]]:

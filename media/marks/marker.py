@@ -60,12 +60,13 @@ class Marker:
             finished = watermark_file(data, watermark, self._watermarks)
             pixels = decode_image(finished)
             registration = self._describe(data, pixels, watermark)
-        definition = define_manifest(pixels, registration, has_earlier=earlier is not None)
+        finished = add_source(finished)
+        definition = define_manifest(pixels, registration, has_earlier=earlier is not None, file=finished)
         with c2pa.Builder(definition, context=self._context) as builder:
             if earlier is not None:
                 ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
                 builder.add_ingredient(ingredient, found.media_type, io.BytesIO(data))
-            marked = self._signer.sign(builder, found.media_type, add_source(finished))
+            marked = self._signer.sign(builder, found.media_type, finished)
         if decode_image(marked) != pixels:  # releases of the library have damaged TIFF files
             raise MarkError("the marked picture", expected="the same pixels", got="others")
         return marked

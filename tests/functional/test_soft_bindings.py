@@ -12,8 +12,9 @@ import numpy as np
 import pytest
 from PIL import Image
 
-from facechain.media.marks.manifest import fingerprint
+from facechain.media.marks.iscc import fingerprint, soft_binding
 from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
+from facechain.media.marks.source_field import add_source
 from facechain.media.marks.trustmark_code import TRUSTMARK, binding_of
 from facechain.media.pixels.image import decode_image
 from facechain.media.watermark.embedding import embed
@@ -88,7 +89,7 @@ async def test_the_manifest_of_a_stripped_copy_is_recovered(tmp_path: Path) -> N
         assert await by_content(served, stranger) == []
         assert await by_binding(served, binding(stranger)) == []
         hint = f"?hintAlg=io.iscc.v0&hintValue={binding(pictures[0].data).replace('+', '%2B')}"
-        assert await by_content(served, stranger, hint) == [(names[0], 100)]
+        assert await by_content(served, stranger, hint) == [(names[0], 99)], "100 is for the same bytes"
 
         store = find_store(pictures[0].data) or b""
         path = f"/v1/manifests/{names[0]}"
@@ -96,6 +97,46 @@ async def test_the_manifest_of_a_stripped_copy_is_recovered(tmp_path: Path) -> N
         assert await served.get_bytes(f"{path}?returnActiveManifest=true") == newest_alone(store) != store
         with c2pa.Reader("application/c2pa", io.BytesIO(await served.get_bytes(path))) as reader:
             assert json.loads(reader.json())["active_manifest"] == names[0]
+
+
+async def test_each_unit_of_a_binding_finds_the_manifest_and_the_same_bytes_score_100(tmp_path: Path) -> None:
+    source = add_source(make_picture(1, side=SIDE).data)
+    with marker() as mark:
+        pictures = (describe(mark(source)),)
+    write_objects(tmp_path, pictures)
+    (tmp_path / "manifests").write_bytes(pictures[0].file_hash.ljust(80, b"\0"))  # as commit a9bab1c had it
+    value = soft_binding(source)
+    image, data, instance = value[:34], value[34:68], value[68:]
+    async with serve(objects=tmp_path) as served:
+        await put(served, pictures)
+        await served.node.seal()
+        for units, scores in (
+            (value, [100]),
+            (instance, [100]),
+            (image, [99]),
+            (data, [99]),
+            (image[:-1] + bytes([image[-1] ^ 0xFF]), [96]),
+            (instance[:-1] + bytes([instance[-1] ^ 1]), []),
+            (instance[:2] + image[2:], []),
+        ):
+            query = {"alg": "io.iscc.v0", "value": base64.b64encode(units).decode()}
+            found = await served.get("/v1/matches/byBinding", params=query)
+            assert [item["similarityScore"] for item in found["matches"]] == scores
+    assert not (tmp_path / "manifests").exists()
+
+
+async def test_flat_images_do_not_match_each_other(tmp_path: Path) -> None:
+    red, blue, green = (encode_png(np.full((SIDE, SIDE, 3), 200 * row, np.uint8)) for row in np.eye(3))
+    with marker() as mark:
+        pictures = (describe(mark(red)), describe(mark(blue)))
+    write_objects(tmp_path, pictures)
+    async with serve(objects=tmp_path) as served:
+        await put(served, pictures)
+        await served.node.seal()
+        assert await by_binding(served, binding(green)) == []
+        assert await by_binding(served, base64.b64encode(soft_binding(green)).decode()) == []
+        assert await by_content(served, green) == []
+        assert len(await by_content(served, red)) == 1
 
 
 async def test_what_is_left_of_a_watermarked_picture_leads_to_its_manifest(tmp_path: Path) -> None:
@@ -162,7 +203,7 @@ async def test_images_that_come_and_go_are_noticed(tmp_path: Path) -> None:
         assert (await served.get(f"/v1/manifests/{name}", status=404))["error"][
             "code"
         ] == "manifest-not-found"
-    with (tmp_path / "manifests").open("ab") as rows:
+    with (tmp_path / manifest_index.FILE_NAME).open("ab") as rows:
         rows.write(b"unfinished")
     again = ManifestIndex(tmp_path)
     assert again.named(name) == [digest], "it is known after a start, before anything is read"

@@ -1,6 +1,6 @@
-"""Which of the images here carry a C2PA manifest, by its name and by the fingerprint that it holds.
+"""Which of the images here carry a C2PA manifest, by its name and by the ISCC units of its soft binding.
 
-Owns a file of rows beside the images, one for each image that was ever looked into: a cache that may be deleted. Images come
+Owns a file of rows beside the images, at least one for each image that was ever looked into: a cache that may be deleted. Images come
 and go without a word, so the folders are looked at before each answer. Calls do file I/O; make them in an executor.
 """
 
@@ -16,20 +16,27 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.base.hashing import HASH_BYTES, sha256
-from ....media.marks.manifest_store import Manifest, find_store, read_manifest
+from ....media.marks.iscc_units import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
+from ....media.marks.manifest_store import FINGERPRINT, Manifest, find_store, read_manifest
 from .limits import MANIFESTS_PER_STEP
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-FILE_NAME: Final = "manifests"
+FILE_NAME: Final = "manifests-2"
+EARLIER_FILE_NAME: Final = "manifests"
+"""Commit a9bab1c kept rows with an Image-Code alone there."""
 PARTS: Final = ("", "fetched")
 """Sub-folders in which images lie, in folders by the first two digits of their hashes."""
 
 NAME_BYTES: Final = 16
-ROW_BYTES: Final = HASH_BYTES + NAME_BYTES + HASH_BYTES
-"""Hash of the file, start of the hash of the manifest's name, fingerprint; zeros for what is not there."""
+UNIT_AT: Final = HASH_BYTES + NAME_BYTES
+BODY_AT: Final = UNIT_AT + UNIT_HEAD_BYTES
+ROW_BYTES: Final = BODY_AT + BODY_BYTES
+"""Hash of the file, start of the hash of the manifest's name, an ISCC unit; zeros for what is not there."""
+UNITS_MAX: Final = 8
+"""Of one manifest. Each has a row."""
 
 SETTLED_NS: Final = 2 * 10**9
 """A folder that changed less long ago may change again without another time stamp."""
@@ -52,7 +59,7 @@ class ManifestIndex:
             room = MANIFESTS_PER_STEP
             for folder, changed in self._changed():
                 new = self._new_files(folder)
-                self._add([_row(digest, f"{folder}/{digest.hex()}") for digest in new[:room]])
+                self._add([_rows_of(digest, f"{folder}/{digest.hex()}") for digest in new[:room]])
                 if len(new) > room:
                     return False
                 room -= len(new)
@@ -63,22 +70,24 @@ class ManifestIndex:
     def named(self, name: str) -> list[bytes]:
         """Return the hashes of the images whose newest manifest has this name."""
         rows = self._table()
-        is_named = (rows[:, HASH_BYTES : HASH_BYTES + NAME_BYTES] == _bytes(_key(name))).all(axis=1)
-        return [row[:HASH_BYTES].tobytes() for row in rows[is_named]]
+        is_named = (rows[:, HASH_BYTES:UNIT_AT] == _bytes(_key(name))).all(axis=1)
+        return list(dict.fromkeys(row[:HASH_BYTES].tobytes() for row in rows[is_named]))
 
-    def alike(self, code: bytes, *, max_distance: int) -> list[tuple[int, bytes]]:
-        """Return (differing bits, hash of the image) where the manifest's fingerprint is near this one, nearest first."""
+    def alike(self, code: bytes, *, max_distance: int, header: bytes = IMAGE_CODE) -> list[tuple[int, bytes]]:
+        """Return (differing bits, hash of the image) for the units with this header near this body, nearest first."""
         import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
 
         rows = self._table()
-        codes = rows[:, HASH_BYTES + NAME_BYTES :]
-        apart = np.bitwise_count(codes ^ _bytes(code)).sum(axis=1, dtype=np.uint16)
-        near = np.flatnonzero((apart <= max_distance) & codes.any(axis=1))
+        rows = rows[(rows[:, UNIT_AT:BODY_AT] == _bytes(header)).all(axis=1)]
+        apart = np.bitwise_count(rows[:, BODY_AT:] ^ _bytes(code)).sum(axis=1, dtype=np.uint16)
+        near = np.flatnonzero(apart <= max_distance)
         return sorted((int(apart[number]), rows[number, :HASH_BYTES].tobytes()) for number in near)
 
     def _table(self) -> NDArray[np.uint8]:
         """Return all rows; an unfinished one at the end of the file does not count."""
         if self._rows is None:
+            with suppress(OSError):
+                (self._root / EARLIER_FILE_NAME).unlink()
             path = self._root / FILE_NAME
             data = path.read_bytes() if path.exists() else b""
             self._rows = _bytes(data[: len(data) - len(data) % ROW_BYTES]).reshape(-1, ROW_BYTES)
@@ -128,15 +137,17 @@ def manifest_of(data: bytes) -> tuple[bytes, Manifest] | None:
         return None
 
 
-def _row(digest: bytes, path: str) -> bytes:
+def _rows_of(digest: bytes, path: str) -> bytes:
     try:
         found = manifest_of(Path(path).read_bytes())
     except FileNotFoundError:
         return b""  # it went meanwhile, and may come again
     if found is None:
         return digest.ljust(ROW_BYTES, b"\0")
-    codes = found[1].image_codes
-    return digest + _key(found[1].id) + (codes[0] if codes else bytes(HASH_BYTES))
+    start = digest + _key(found[1].id)
+    values = (value for algorithm, value in found[1].bindings if algorithm == FINGERPRINT)
+    units = [unit for value in values for unit in read_units(value) if is_searchable(unit)]
+    return b"".join(start + unit for unit in units[:UNITS_MAX]) or start.ljust(ROW_BYTES, b"\0")
 
 
 def _key(name: str) -> bytes:

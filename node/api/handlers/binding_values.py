@@ -10,7 +10,8 @@ import binascii
 import re
 from typing import Final
 
-from ....media.marks.manifest_store import FINGERPRINT, read_image_codes
+from ....media.marks.iscc_units import is_searchable, read_image_codes, read_units
+from ....media.marks.manifest_store import FINGERPRINT
 from ....media.marks.trustmark_code import TRUSTMARK, code_of_binding
 from ..base.limits import SOFT_BINDING_CHARACTERS_MAX
 from ..base.problems import bad_request
@@ -27,12 +28,17 @@ def check_algorithm(name: object) -> None:
         raise bad_request("alg", expected=" or ".join(ALGORITHMS), got=str(name)[:80])
 
 
+def read_iscc(value: object) -> tuple[bytes, ...]:
+    """Return the units in a value of `FINGERPRINT` that can be searched for, with their headers."""
+    units = read_units(_decode(value))
+    if not units:
+        raise bad_request("value", expected="ISCC units of 256 bits, in base64", got=str(value)[:80])
+    return tuple(filter(is_searchable, dict.fromkeys(units)))
+
+
 def read_fingerprints(value: object) -> tuple[bytes, ...]:
-    """Return the fingerprints of 32 bytes in a value of `FINGERPRINT`."""
-    codes = read_image_codes(_decode(value))
-    if not codes:
-        raise bad_request("value", expected="an ISCC Image-Code of 256 bits, in base64", got=str(value)[:80])
-    return codes
+    """Return the bodies of the Image-Codes among them."""
+    return read_image_codes(b"".join(read_iscc(value)))
 
 
 def read_trustmark(value: object) -> bytes | None:

@@ -15,6 +15,7 @@ from typing import Final
 
 from aiohttp import web
 
+from ....media.marks.iscc_units import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
 from ....media.marks.manifest_store import FINGERPRINT, newest_alone
 from ....media.marks.trustmark_code import TRUSTMARK
 from ....media.pixels.image import ImageRejected, decode_for_look, decode_image, file_hash, pixel_hash
@@ -37,7 +38,7 @@ from ..base.problems import ApiProblem, bad_request, not_found
 from ..base.snapshot import Snapshot
 from ..views.images import near_looks
 from ..views.watermarks import watermark_view
-from .binding_values import ALGORITHMS, check_algorithm, read_fingerprints, read_trustmark
+from .binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 from .context import ApiContext, context_of
 from .object_handlers import held_objects
 from .watermark_search import find_watermark
@@ -149,7 +150,7 @@ async def _index(context: ApiContext) -> ManifestIndex:
 async def _with_binding(context: ApiContext, algorithm: object, value: object) -> list[Match]:
     """Return the images that have the value of a soft binding."""
     if algorithm == FINGERPRINT:
-        return await _with_fingerprint(context, read_fingerprints(value))
+        return await _with_fingerprint(context, read_iscc(value))
     code = read_trustmark(value)
     return [] if code is None else await _with_watermark(context, code, 100)
 
@@ -161,15 +162,18 @@ async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[
     return [Match(file_hash=digest, score=score) for digest in hashes]
 
 
-async def _with_fingerprint(context: ApiContext, codes: Iterable[bytes]) -> list[Match]:
-    """Return the images whose manifests have one of these fingerprints, or nearly."""
+async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:
+    """Return the images whose manifests have one of these ISCC units, or one near it."""
     index = await _index(context)
 
-    def search() -> list[Match]:
-        near = sorted(item for code in codes for item in index.alike(code, max_distance=FINGERPRINT_DISTANCE))
-        return [_match(digest, distance) for distance, digest in near]
+    def search() -> Iterator[Match]:
+        for unit in units:
+            header, body = unit[:UNIT_HEAD_BYTES], unit[UNIT_HEAD_BYTES:]
+            most = 0 if header == INSTANCE_CODE else FINGERPRINT_DISTANCE
+            for distance, digest in index.alike(body, max_distance=most, header=header):
+                yield Match(file_hash=digest, score=score_of(unit, distance))
 
-    return await context.reader.run(search)
+    return await context.reader.run(lambda: list(search()))
 
 
 def _match(digest: bytes, distance: int) -> Match:

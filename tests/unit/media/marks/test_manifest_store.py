@@ -8,7 +8,7 @@ import c2pa
 import pytest
 
 from facechain.consensus.base.errors import DecodeError
-from facechain.media.marks.manifest import fingerprint
+from facechain.media.marks.iscc import fingerprint
 from facechain.media.marks.manifest_store import (
     SAID_BYTES_MAX,
     TIFF_TAG,

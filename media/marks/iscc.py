@@ -1,0 +1,109 @@
+"""Computes the ISCC soft binding of an image file, with the values that ISCC's own tools compute.
+
+Owns how an image is prepared for its Image-Code. iscc-sdk does the same, but it installs tools for video, audio and
+office documents as well, so only the codes themselves come from a library.
+
+Source: IEP-0020 and IEP-0004 of the ISCC Foundation; the border trim of iscc-sdk 0.9.7.
+"""
+
+from __future__ import annotations
+
+import base64
+from contextlib import suppress
+from typing import Any, Final
+
+from PIL import Image, ImageOps
+
+from ..pixels.image import Pixels
+from ..pixels.picture import open_picture
+from .iscc_units import is_featureless
+
+FINGERPRINT_BITS: Final = 256
+FINGERPRINT_SIDE: Final = 32
+SPECIFICATION: Final = "https://ieps.iscc.codes/iep-0020/"
+
+BORDER_TOLERANCE: Final = 16
+"""Levels by which a pixel of a border may differ from the top left pixel, in each channel."""
+BORDERS_MAX: Final = 16
+
+
+def describe_binding(pixels: Pixels, file: bytes | None) -> dict[str, Any]:
+    """Return the content of the assertion, but for its algorithm.
+
+    `file`: the bytes into which the manifest will be put. Without them, the binding has the Image-Code alone.
+    """
+    from ... import __version__
+
+    value = fingerprint(pixels) if file is None else soft_binding(file)
+    return {
+        # C2PA's library takes JSON, which has no bytes. IEP-0020 allows a list of numbers for this reason.
+        "blocks": [{"scope": {}, "value": list(value)}],
+        "bindingMetadata": {
+            "informationalUrl": SPECIFICATION,
+            "io.iscc.generator": {"name": "facechain", "version": __version__},
+        },
+    }
+
+
+def soft_binding(file: bytes) -> bytes:
+    """Return the Image-Code of a file unless it is featureless, then its Data-Code and its Instance-Code."""
+    import iscc_lib
+
+    with open_picture(file) as image:
+        units = (
+            _image_code(_as_displayed(image)),
+            _unit(iscc_lib.gen_data_code_v0(file, FINGERPRINT_BITS)["iscc"]),
+            _unit(iscc_lib.gen_instance_code_v0(file, FINGERPRINT_BITS)["iscc"]),
+        )
+    return b"".join(unit for unit in units if not is_featureless(unit))
+
+
+def fingerprint(pixels: Pixels) -> bytes:
+    """Return the Image-Code of upright pixels: two bytes of header and 256 bits."""
+    return _image_code(Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb))
+
+
+def _as_displayed(image: Image.Image) -> Image.Image:
+    """Return an image upright and in RGB, on white where it has an alpha channel or a transparent palette."""
+    image.load()
+    with suppress(Exception):  # damaged EXIF turns nothing
+        ImageOps.exif_transpose(image, in_place=True)
+    if image.mode not in {"RGBA", "LA"} and not (image.mode == "P" and image.has_transparency_data):
+        image.info.pop("transparency", None)  # iscc-sdk ignores a colour key
+        return image if image.mode == "RGB" else image.convert("RGB")
+    layer = image.convert("RGBA")
+    page = Image.new("RGB", image.size, "white")
+    page.paste(layer, mask=layer)
+    return page
+
+
+def _image_code(image: Image.Image) -> bytes:
+    import iscc_lib
+
+    grey = _without_borders(image).convert("L").resize((FINGERPRINT_SIDE,) * 2, Image.Resampling.BICUBIC)
+    return _unit(iscc_lib.gen_image_code_v0(grey.tobytes(), FINGERPRINT_BITS)["iscc"])
+
+
+def _without_borders(image: Image.Image) -> Image.Image:
+    """Cut off one nearly uniform border after another."""
+    for _ in range(BORDERS_MAX):
+        box = _content_box(image, BORDER_TOLERANCE)
+        if box is None:
+            break
+        sides_cut = sum(edge != outer for edge, outer in zip(box, (0, 0, *image.size), strict=True))
+        # A band on one side alone may be a sky. It is a border only if half the tolerance finds the same band.
+        if sides_cut == 0 or (sides_cut == 1 and box != _content_box(image, BORDER_TOLERANCE // 2)):
+            break
+        image = image.crop(box)
+    return image
+
+
+def _content_box(image: Image.Image, tolerance: int) -> tuple[int, int, int, int] | None:
+    """Return the box around the pixels that differ from the top left one by more than `tolerance`."""
+    corner = image.crop((0, 0, 1, 1)).tobytes()
+    return image.point([abs(level - own) > tolerance for own in corner for level in range(256)]).getbbox()
+
+
+def _unit(code: str) -> bytes:
+    letters = code.removeprefix("ISCC:")
+    return base64.b32decode(letters + "=" * (-len(letters) % 8))
