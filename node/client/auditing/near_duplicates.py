@@ -1,81 +1,115 @@
-"""Which registered image an altered copy looks like.
+"""Which registered image a copy was made from.
 
-Owns the question to the node and what is believed of its answer: an image that it sends is hashed, and the distance is
-computed again from pixels.
+Owns the question to the node and what is believed of its answer. The node only nominates: each image that it sends is
+checked against the registered hashes and compared here.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from ....media.matching.candidates import NOMINATED_MAX, choose
+from ....media.matching.comparison import Comparison, Outcome, compare, compare_file, open_reference
 from ..base.threads import in_thread
 
 if TYPE_CHECKING:
+    from ....media.pixels.image import Pixels
     from ....media.pixels.query_transforms import Reading
     from ..base.api import NodeApi
     from ..base.images import LookMatch
     from .audited_image import AuditedImage
 
-LOOKS_ASKED: Final = 4
-"""Nearest images that are compared with an altered copy."""
+LOOKS_ASKED: Final = NOMINATED_MAX
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Likeness:
-    """The registered image that an altered copy looks like."""
+    """A registered image that the audited one is a copy of, or resembles."""
 
     distance: int
-    """Differing bits of the looks, of 256."""
+    """Differing bits of the perceptual hashes, of 256."""
     recomputed: bool
     """From the registered pixels; False when the node does not hold the image, so that it is the node's word."""
     pixel_hash: bytes
     file_hash: bytes
     change: str = ""
-    """What was done to it, such as `mirrored`; empty when it is found in the picture as it is."""
+    """The query transform that matched, such as `mirrored`; empty when the image matched as it is."""
     threshold: int = 0
     """Greatest distance at which this counts."""
+    comparison: Comparison | None = None
+    """None when the node does not hold the image."""
+
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether the comparison found the same image."""
+        return self.comparison is not None and self.comparison.outcome is Outcome.SAME
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NearDuplicates:
+    """The result of a search by perceptual hash."""
+
+    best: Likeness | None = None
+    is_complete: bool = True
+    """False when the node searched only a part of its chain, so that finding nothing proves nothing."""
+    scanned: int = 0
+    """Registered images that the node searched."""
+
+
+async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> NearDuplicates:
+    """Ask the node for candidates, and compare them with the image."""
+    readings = {reading.look: reading for reading in reversed(await in_thread(image.readings))}
+    if not readings:
+        return NearDuplicates()
+    asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
+    # One request has one distance for all hashes but the first, so the hash as viewers show it takes another.
+    alone = [item for item in asked[1:] if item[0] == image.shown]
+    found = await client.search_looks([item for item in asked if item not in alone], limit=LOOKS_ASKED)
+    for item in alone:
+        found = found.joined(await client.search_looks([item], limit=LOOKS_ASKED))
+
+    async def examine(match: LookMatch) -> Likeness | None:
+        reading = readings.get(match.look or image.look)
+        if reading is None:
+            return None
+        return await in_thread(_examine, image, reading, match, await client.image_object(match.file_hash))
+
+    best = await choose(found.matches, examine)
+    return NearDuplicates(best=best, is_complete=found.is_complete, scanned=found.scanned)
 
 
 async def find_likeness(client: NodeApi, image: AuditedImage) -> Likeness | None:
-    """Return the registered image that looks most like this one, None when none is near enough."""
-    readings = {reading.look: reading for reading in reversed(await in_thread(image.readings))}
-    if not readings:
-        return None
-    asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
-    # One question has one distance for all looks but the first, so that the look in viewers takes another.
-    alone = [item for item in asked[1:] if item[0] == image.shown]
-    matches = await client.alike([item for item in asked if item not in alone], limit=LOOKS_ASKED)
-    for look, distance in alone:
-        more = await client.looks(look, max_distance=distance, limit=LOOKS_ASKED)
-        matches += tuple(replace(match, look=look) for match in more)
-    found = [await _compare(client, readings.get(match.look or image.look), match) for match in matches]
-    near = [item for item in found if item is not None and item.distance <= item.threshold]
-    return min(near, key=lambda item: (not item.recomputed, item.distance), default=None)
+    """Return `NearDuplicates.best` alone, which does not tell whether the search was complete."""
+    return (await search_near_duplicates(client, image)).best
 
 
-async def _compare(client: NodeApi, reading: Reading | None, match: LookMatch) -> Likeness | None:
-    """Compute the distance from the registered pixels; None when the node's image is not the registered one."""
-    from ....media.pixels.image import ImageRejected, decode_image, file_hash, pixel_hash
+async def compare_registered(
+    client: NodeApi, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
+) -> Comparison | None:
+    """Compare an image with a registered one; None when the node does not send the file with these hashes."""
+    data = await client.image_object(file_hash)
+    return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
+
+
+def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: bytes | None) -> Likeness | None:
+    """Check a candidate by its file; None when that is not the registered one, or not as near as the node said."""
     from ....media.pixels.perceptual import hamming, perceptual_hash
 
-    if reading is None:
-        return None
-    data = await client.image_object(match.file_hash)
-    distance = match.distance
+    distance, reference = match.distance, None
     if data is not None:
-        try:
-            pixels = decode_image(data)
-        except ImageRejected:
+        reference = open_reference(data, file_hash=match.file_hash, pixel_hash=match.pixel_hash)
+        if reference is None:
             return None
-        if (file_hash(data), pixel_hash(pixels)) != (match.file_hash, match.pixel_hash):
-            return None
-        distance = hamming(reading.look, perceptual_hash(pixels))
+        distance = hamming(reading.look, perceptual_hash(reference))
+    if distance > reading.match_distance:
+        return None
     return Likeness(
         distance=distance,
-        recomputed=data is not None,
+        recomputed=reference is not None,
         pixel_hash=match.pixel_hash,
         file_hash=match.file_hash,
         change=reading.change.value,
         threshold=reading.match_distance,
+        comparison=None if reference is None or image.pixels is None else compare(image.pixels, reference),
     )

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
@@ -26,7 +25,7 @@ from .answers import (
 )
 from .errors import CheckFailedError, NotFoundError, RefusedError
 from .http import MAX_ANSWER_BYTES, OCTETS, Connection, NodeRefused
-from .images import LookMatch, Registration
+from .images import LookMatch, LookSearch, Registration
 from .registry import FoundImage, RegisteredImage, RegisteredStep
 
 if TYPE_CHECKING:
@@ -270,16 +269,17 @@ class NodeApi(Connection):
         return content
 
     async def looks(self, look: bytes, *, max_distance: int, limit: int) -> tuple[LookMatch, ...]:
-        """Return registered images near a perceptual hash, nearest first."""
-        query = {"max_distance": str(max_distance), "limit": str(limit)}
-        answer = Fields.of("looks", await self.get(f"/v1/looks/{look.hex()}", query))
-        return _provable(answer)
+        """Return the matches of `search_looks` for one perceptual hash."""
+        return await self.alike([(look, max_distance)], limit=limit)
 
     async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
-        """Return registered images near any of some perceptual hashes, each with its greatest distance, nearest first.
+        """Return the matches of `search_looks`, which do not tell whether the search was complete."""
+        return (await self.search_looks(asked, limit=limit)).matches
 
-        All but the first have the second one's distance. A node of release 0.1.0 is asked about one after another, until
-        an image is found.
+    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
+        """Search for registered images near any of some perceptual hashes, each with its greatest distance.
+
+        All but the first have the second one's distance. A node of commit 7d22a30 is asked about one after another.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -289,13 +289,10 @@ class NodeApi(Connection):
                 "also_distance": str(others[0][1]),
             }
         answer = Fields.of("looks", await self.get(f"/v1/looks/{first.hex()}", query))
-        found = _provable(answer)
-        if others and "also" not in answer.content:
-            for look, nearer in others:
-                if found:
-                    break
-                matches = await self.looks(look, max_distance=nearer, limit=limit)
-                found = tuple(replace(match, look=look) for match in matches)
+        found = LookSearch.of(answer, first)
+        if "also" not in answer.content:
+            for item in others:
+                found = found.joined(await self.search_looks([item], limit=limit))
         return found
 
     async def watermarked(self, code: bytes) -> tuple[Registration, ...]:
@@ -371,12 +368,3 @@ class NodeApi(Connection):
         """Return the 224 bytes of a header that the node knows."""
         content: bytes = await self._request("GET", f"/v1/headers/{block_hash.hex()}", octets=True)
         return content
-
-
-def _provable(looks: Fields) -> tuple[LookMatch, ...]:
-    """Return the images that a node names, without those whose batch it no longer keeps: nothing can be proven of them."""
-    return tuple(
-        LookMatch.of(item)
-        for item in looks.objects("matches")
-        if not Fields.of("claim", item.content.get("claim")).flag("pruned")
-    )

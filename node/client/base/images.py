@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from .answers import Fields
@@ -18,6 +18,8 @@ class LookMatch:
     file_hash: bytes
     look: bytes | None = None
     """Which of the hashes that were asked about is so near; None where there was one."""
+    height: int = 0
+    """Of the block that registers it."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -28,6 +30,40 @@ class LookMatch:
             pixel_hash=claim.hash("pixel_hash"),
             file_hash=claim.hash("file_hash"),
             look=fields.optional_hash("look"),
+            height=claim.number("height"),
+        )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LookSearch:
+    """The answer of GET /v1/looks/{look}."""
+
+    matches: tuple[LookMatch, ...]
+    """Nearest first, without images whose batch the node has pruned: nothing can be proven of them."""
+    scanned: int
+    is_complete: bool
+    """Older nodes search only the first 2 million images."""
+
+    @classmethod
+    def of(cls, fields: Fields, look: bytes) -> Self:
+        """Read the answer to a request about `look`."""
+        matches = (
+            LookMatch.of(item)
+            for item in fields.objects("matches")
+            if not Fields.of("claim", item.content.get("claim")).flag("pruned")
+        )
+        return cls(
+            matches=tuple(replace(match, look=match.look or look) for match in matches),
+            scanned=fields.number("scanned"),
+            is_complete=fields.flag("complete"),
+        )
+
+    def joined(self, other: LookSearch) -> LookSearch:
+        """Return both answers as one."""
+        return LookSearch(
+            matches=tuple(sorted((*self.matches, *other.matches), key=lambda match: match.distance)),
+            scanned=max(self.scanned, other.scanned),
+            is_complete=self.is_complete and other.is_complete,
         )
 
 

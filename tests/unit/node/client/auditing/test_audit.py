@@ -21,7 +21,7 @@ from facechain.node.client.auditing.audit import Audit, Result, Unproven, audit_
 from facechain.node.client.auditing.audited_image import AuditedImage, open_image
 from facechain.node.client.auditing.trust_store import Keeper
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.base.images import LookMatch
+from facechain.node.client.base.images import LookMatch, LookSearch
 from facechain.node.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage
@@ -141,8 +141,9 @@ class OtherObject(NodeApi):
 class FalseLikeness(NodeApi):
     """Calls any image an altered copy of a registered one."""
 
-    async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
-        return (LookMatch(distance=1, pixel_hash=PICTURES[0].pixel_hash, file_hash=PICTURES[0].file_hash),)
+    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
+        match = LookMatch(distance=1, pixel_hash=PICTURES[0].pixel_hash, file_hash=PICTURES[0].file_hash)
+        return LookSearch(matches=(match,), scanned=1, is_complete=True)
 
 
 def put_objects(node: ApiThread) -> None:
@@ -381,13 +382,13 @@ def test_the_look_in_viewers_has_the_whole_distance_and_other_readings_theirs(
     asked: list[int] = []
 
     class Listening(NodeApi):
-        async def alike(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
+        async def search_looks(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
             asked.extend(distance for _, distance in looks)
-            return await super().alike(looks, limit=limit)
+            return await super().search_looks(looks, limit=limit)
 
     registered = int.from_bytes(image(tmp_path / "a.png", PICTURES[0].data).look)
     shown = (registered ^ (2**44 - 1)).to_bytes(32)
     found = by_image(node, replace(image(tmp_path / "b.png", make_picture(9).data), shown=shown), Listening)
     assert found.likeness is not None
     assert (found.likeness.pixel_hash, found.likeness.distance) == (PICTURES[0].pixel_hash, 44)
-    assert (asked[0], set(asked[1:])) == (48, {40})
+    assert (asked[0], set(asked[1:-1]), asked[-1]) == (48, {40}, 48)

@@ -1,0 +1,95 @@
+"""Which image on this node's chain a copy was made from: nominated by perceptual hash, then compared."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from ....media.matching.candidates import NOMINATED_MAX, choose
+from ....media.matching.comparison import Comparison, compare_file
+from ....media.pixels.image import Pixels
+from ....media.pixels.query_transforms import Reading
+from ...blocks.index import RecordPlace
+from ...blocks.likeness import Wanted
+from ..base.snapshot import Snapshot
+from ..views.images import near_looks
+from .context import ApiContext
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Candidate:
+    """A registered image whose perceptual hash is near that of a query."""
+
+    place: RecordPlace
+    distance: int
+    change: str
+    """The query transform that matched; empty when the image matched as it is."""
+    threshold: int
+    pixel_hash: bytes
+    file_hash: bytes
+    comparison: Comparison | None = None
+    """None when this node does not hold the image."""
+
+    @property
+    def height(self) -> int:
+        """Of the block that registers it."""
+        return self.place.height
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NearDuplicates:
+    """The result of a search of the whole chain."""
+
+    best: Candidate | None = None
+    scanned: int = 0
+
+
+async def search_near_duplicates(
+    context: ApiContext, pixels: Pixels, readings: Sequence[Reading]
+) -> NearDuplicates:
+    """Nominate candidates by the hashes of an image's query transforms, and compare them with its pixels."""
+    if not readings:
+        return NearDuplicates()
+    nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
+
+    async def examine(item: Candidate) -> Candidate:
+        found = await compare_registered(
+            context, pixels, file_hash=item.file_hash, pixel_hash=item.pixel_hash
+        )
+        return replace(item, comparison=found)
+
+    return NearDuplicates(best=await choose(nominated, examine), scanned=scanned)
+
+
+async def compare_registered(
+    context: ApiContext, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
+) -> Comparison | None:
+    """Compare an image with a registered one; None when that is not held, is hidden or is encrypted."""
+
+    def work() -> Comparison | None:
+        data = None if context.objects is None else context.objects.get(file_hash)
+        return compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
+
+    return await context.reader.run(work)
+
+
+def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:
+    """Return the nearest images, without those of pruned batches, and how many were searched."""
+    wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
+    found, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
+    candidates = []
+    for near in found:
+        batch = snapshot.batches.open(snapshot.chain, near.place.place)
+        if batch is not None:
+            record, reading = batch.records[near.place.record], readings[near.wanted]
+            candidates.append(
+                Candidate(
+                    place=near.place,
+                    distance=near.distance,
+                    change=reading.change.value,
+                    threshold=reading.match_distance,
+                    pixel_hash=record.pixel_hash,
+                    file_hash=record.file_hash,
+                )
+            )
+    return candidates, scanned
