@@ -358,6 +358,12 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "MarkError": "media.errors:MarkError",
         "USAGE": "media.errors:USAGE",
     },
+    "media.marks.packets": {
+        "JPEG_BYTES_MAX": "media.metadata.blocks:JPEG_XMP_BYTES_MAX",
+        "JPEG_NAME": "media.metadata.blocks:JPEG_XMP",
+        "TIFF_BYTES": "media.metadata.tiff:BYTE",
+        "TIFF_TAG": "media.metadata.tiff:XMP_TAG",
+    },
     "media.pixels.picture": {
         "BMP": "media.files.formats:BMP",
         "BRAND_BYTES": "media.files.formats:BRAND_BYTES",

@@ -1,6 +1,6 @@
-"""The plain field of a picture file that says how it came about: IPTC's Digital Source Type, in the XMP packet.
+"""The plain field of an image file that says how it was made: IPTC's Digital Source Type, in XMP.
 
-Owns its reading. Nobody signs it, and anybody can write it.
+Owns its reading and its spellings. Nobody signs it, and anybody can write it.
 """
 
 from __future__ import annotations
@@ -8,22 +8,35 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ..pixels.picture import open_picture
+from ..metadata.blocks import find_packets
+from ..metadata.xmp import read_property
 
 SOURCES: Final = "http://cv.iptc.org/newscodes/digitalsourcetype/"
 """How the addresses of IPTC's types begin."""
 
-_FIELD: Final = re.compile(rb""":DigitalSourceType(?:\s*=\s*["']|\s*>\s*)([^"'<\s]*)""")
+FIELD: Final = "DigitalSourceType"
+
+_PREFIX: Final = re.compile(
+    r"^(?:https?://cv\.iptc\.org/newscodes/digitalsourcetype/|digsrctype:)", re.IGNORECASE
+)
+
+
+def term_of(address: str) -> str:
+    """Return IPTC's term in an address with http or https, or in a QCode; anything else as it is."""
+    return _PREFIX.sub("", address.strip())
+
+
+def read_sources(data: bytes) -> tuple[str, ...]:
+    """Return each Digital Source Type that the XMP of an image file names; IPTC's terms start with `SOURCES`."""
+    terms = (term_of(value) for packet in find_packets(data) for value in read_property(packet, FIELD))
+    return tuple(dict.fromkeys(SOURCES + term if term.isalnum() else term for term in terms))
 
 
 def read_source(data: bytes) -> str | None:
-    """Return the Digital Source Type that a picture's packet names, None without one; PictureUnreadable."""
-    found = _FIELD.search(read_packet(data))
-    return None if found is None else found[1].decode(errors="replace")
+    """Return the first of `read_sources`, None without one."""
+    return next(iter(read_sources(data)), None)
 
 
 def read_packet(data: bytes) -> bytes:
-    """Return the XMP packet of a picture file, empty without one; PictureUnreadable."""
-    with open_picture(data) as picture:
-        found = picture.info.get("xmp", b"")
-    return found.encode() if isinstance(found, str) else bytes(found).rstrip(b"\0")
+    """Return the first XMP packet of an image file, empty without one."""
+    return next(iter(find_packets(data)), b"")

@@ -1,0 +1,319 @@
+"""The blocks of metadata in an image file: XMP packets, EXIF, and plain text.
+
+Owns where they lie in each format, and how one is replaced where it is. It decodes no pixel, so the size of the image does
+not matter.
+
+Source: XMP specification, part 3, section 1.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+import zlib
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import partial
+from itertools import islice
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+from ...consensus.base.errors import DecodeError
+from ..errors import MarkError
+from ..files import chunks
+from ..files.chunks import Chunk
+from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..files.png_text import PngText, png_texts
+from .media_items import Item, find_items
+from .multi_picture import realign
+from .tiff import BYTE, XMP_TAG, Field, Tiff
+from .xmp import as_utf8, without_padding
+
+PNG_XMP: Final = "XML:com.adobe.xmp"
+JPEG_XMP: Final = b"http://ns.adobe.com/xap/1.0/\0"
+JPEG_XMP_BYTES_MAX: Final = chunks.SEGMENT_BYTES_MAX - len(JPEG_XMP)
+JPEG_EXTENDED_XMP: Final = b"http://ns.adobe.com/xmp/extension/\0"
+EXIF_NAME: Final = b"Exif\0\0"
+GIF_XMP: Final = b"\x21\xff\x0bXMP DataXMP"
+
+BLOCKS_MAX: Final = 1_024
+"""Blocks that are read of one file."""
+
+_DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
+"""A part of an extended packet has the packet's MD5 digest in hex, then its length and the part's offset."""
+_PART_BYTES: Final = 65_400
+
+
+class Kind(Enum):
+    """What a block holds."""
+
+    XMP = auto()
+    EXIF = auto()
+    """A TIFF structure. A TIFF file is its own EXIF block."""
+    TEXT = auto()
+    """A text chunk of a PNG, or a comment of a JPEG."""
+
+
+class Splice(NamedTuple):
+    """Bytes that take the place of `data[start:end]`."""
+
+    start: int
+    end: int
+    new: bytes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Block:
+    """One block of metadata."""
+
+    kind: Kind
+    content: bytes
+    replace: Callable[[bytes], Sequence[Splice]]
+    """Returns the changes to the file that give the block another content. EXIF must keep its length."""
+    key: str = ""
+    """The keyword of text; `Comment` in a JPEG."""
+    is_complete: bool = True
+    """False when the content is only a beginning, because the rest is damaged or inflates beyond the limit."""
+    is_extension: bool = False
+    """The part of a JPEG's XMP that did not fit into its main packet."""
+
+
+class PacketTooLarge(MarkError):
+    """The file has no room for an XMP packet of this length."""
+
+
+def find_blocks(data: bytes) -> Iterator[Block]:
+    """Yield the blocks of an image file, as far as it can be walked; none for other bytes."""
+    found = format_of(data)
+    if found in _FINDERS:
+        with suppress(DecodeError):
+            yield from islice(_FINDERS[found](data), BLOCKS_MAX)
+
+
+def find_packets(data: bytes) -> list[bytes]:
+    """Return every XMP packet of an image file, in UTF-8."""
+    return [block.content for block in find_blocks(data) if block.kind is Kind.XMP]
+
+
+def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
+    """Return a file with these changes, and with the lengths and offsets that depend on them.
+
+    Raises:
+        MarkError: two of them overlap, as they do when blocks share their bytes.
+    """
+    if not splices:
+        return data
+    parts, at = [], 0
+    for splice in sorted(splices):
+        if splice.start < at:
+            raise MarkError(
+                "the file's blocks of metadata overlap", hint="save it again with an image editor"
+            )
+        parts += [data[at : splice.start], splice.new]
+        at = splice.end
+    changed = b"".join((*parts, data[at:]))
+    if format_of(data) is WEBP:
+        size = min(int.from_bytes(data[4:8], "little"), len(data) - 8) + len(changed) - len(data)
+        return changed[:4] + struct.pack("<I", size) + changed[8:]
+    return realign(changed, data)
+
+
+def png_packet(packet: bytes) -> bytes:
+    """Return the chunk in which a PNG holds XMP: not compressed, and in no language."""
+    return chunks.png_chunk(b"iTXt", PNG_XMP.encode() + bytes(5) + packet)
+
+
+def jpeg_packet(packet: bytes) -> bytes:
+    """Return the segment in which a JPEG holds XMP; PacketTooLarge."""
+    if len(packet) > JPEG_XMP_BYTES_MAX:
+        packet = without_padding(packet)
+    if len(packet) > JPEG_XMP_BYTES_MAX:
+        raise PacketTooLarge(
+            "XMP packet", expected=f"at most {JPEG_XMP_BYTES_MAX} bytes", got=str(len(packet))
+        )
+    return chunks.jpeg_segment(chunks.APP1, JPEG_XMP + packet)
+
+
+def _whole(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
+    """Return what replaces a whole chunk with framed content, or removes it when the content is empty."""
+    return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
+
+
+def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> Block:
+    """Return EXIF without the name that JPEG requires before it, and that some writers put into other formats, too."""
+    name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
+    replace = _whole(chunk, lambda new: frame(name + new))
+    return Block(kind=Kind.EXIF, content=content[len(name) :], replace=replace)
+
+
+def _in_png(data: bytes) -> Iterator[Block]:
+    yield from map(_png_text, png_texts(data))
+    for chunk in chunks.png_chunks(data):
+        if chunk.name in {b"eXIf", b"exIf"}:
+            yield _exif(chunk, bytes(chunk.content), partial(chunks.png_chunk, chunk.name))
+
+
+def _png_text(text: PngText) -> Block:
+    kind, content, frame = Kind.TEXT, text.value, partial(_text_chunk, text.keyword)
+    if text.keyword == PNG_XMP:
+        kind, content, frame = Kind.XMP, as_utf8(text.value), partial(png_packet)
+    elif text.profile_type in {"xmp", "exif", "app1"} and (profile := text.profile()):
+        name = JPEG_XMP if profile.startswith(JPEG_XMP) else b""
+        frame = partial(_raw_profile, text.keyword, name)
+        if text.profile_type != "xmp" and not name:
+            return _exif(text.chunk, profile, frame)
+        kind, content = Kind.XMP, as_utf8(profile[len(name) :])
+    replace = _whole(text.chunk, frame)
+    return Block(kind=kind, key=text.keyword, content=content, is_complete=text.is_complete, replace=replace)
+
+
+def _text_chunk(keyword: str, text: bytes) -> bytes:
+    return chunks.png_chunk(b"iTXt", keyword.encode("latin-1") + bytes(5) + text)
+
+
+def _raw_profile(keyword: str, name: bytes, content: bytes) -> bytes:
+    profile = name + content
+    digits = profile.hex("\n", -36)
+    text = f"\n{keyword.rsplit(maxsplit=1)[-1]}\n{len(profile):8}\n{digits}\n"
+    return chunks.png_chunk(b"zTXt", keyword.encode("latin-1") + b"\0\0" + zlib.compress(text.encode()))
+
+
+def _in_webp(data: bytes) -> Iterator[Block]:
+    for chunk in chunks.webp_chunks(data):
+        frame = partial(chunks.webp_chunk, chunk.name)
+        if chunk.name == b"XMP ":
+            yield Block(kind=Kind.XMP, content=as_utf8(bytes(chunk.content)), replace=_whole(chunk, frame))
+        elif chunk.name == b"EXIF":
+            yield _exif(chunk, bytes(chunk.content), frame)
+
+
+def _in_jpeg(data: bytes) -> Iterator[Block]:
+    extended: dict[bytes, list[Chunk]] = {}
+    for segment in chunks.jpeg_segments(data):
+        frame = partial(chunks.jpeg_segment, segment.name)
+        if segment.name == chunks.COMMENT:
+            content = bytes(segment.content)
+            yield Block(kind=Kind.TEXT, key="Comment", content=content, replace=_whole(segment, frame))
+        elif segment.name != chunks.APP1:
+            continue
+        elif segment.begins(JPEG_XMP):
+            packet = as_utf8(bytes(segment.content[len(JPEG_XMP) :]))
+            yield Block(kind=Kind.XMP, content=packet, replace=_whole(segment, jpeg_packet))
+        elif segment.begins(EXIF_NAME[:-1]):
+            yield _exif(segment, bytes(segment.content), frame)
+        elif segment.begins(JPEG_EXTENDED_XMP):
+            extended.setdefault(bytes(segment.content[len(JPEG_EXTENDED_XMP) : _DIGEST_END]), []).append(
+                segment
+            )
+    for digest, parts in extended.items():
+        parts.sort(key=lambda part: bytes(part.content[_DIGEST_END + 4 : _DIGEST_END + 8]))
+        packet = b"".join(part.content[_DIGEST_END + 8 :] for part in parts)
+        replace = partial(_replace_extension, data, digest, parts)
+        yield Block(kind=Kind.XMP, content=packet, replace=replace, is_extension=True)
+
+
+def _replace_extension(data: bytes, digest: bytes, parts: Sequence[Chunk], packet: bytes) -> list[Splice]:
+    """Return the changes for another extended packet, which the main one names by its digest."""
+    new = hashlib.md5(packet, usedforsecurity=False).hexdigest().upper().encode()
+    head = JPEG_EXTENDED_XMP + new + struct.pack(">I", len(packet))
+    segments = b"".join(
+        chunks.jpeg_segment(chunks.APP1, head + struct.pack(">I", at) + packet[at : at + _PART_BYTES])
+        for at in range(0, len(packet), _PART_BYTES)
+    )
+    splices = [Splice(part.start, part.end, b"" if index else segments) for index, part in enumerate(parts)]
+    for segment in chunks.jpeg_segments(data):
+        at = data.find(digest, segment.start, segment.end) if segment.begins(JPEG_XMP) else -1
+        if at >= 0 and len(digest) == len(new):
+            splices.append(Splice(at, at + len(digest), new))
+    return splices
+
+
+def _in_tiff(data: bytes) -> Iterator[Block]:
+    tiff = Tiff.of(data)
+    if tiff is None:
+        return
+    room = len(data)  # pages may all point to the same bytes
+    for page in tiff.pages():
+        field = page.fields.get(XMP_TAG)
+        if field is not None and (room := room - (field.end - field.start)) >= 0:
+            replace = partial(_replace_field, tiff, field)
+            yield Block(kind=Kind.XMP, content=as_utf8(tiff.value(field)), replace=replace)
+    yield Block(kind=Kind.EXIF, content=data, replace=lambda new: [Splice(0, len(data), new)])
+
+
+def _replace_field(tiff: Tiff, field: Field, packet: bytes) -> list[Splice]:
+    size, end = field.end - field.start, len(tiff.data)
+    if len(packet) <= size:
+        return [Splice(field.start, field.end, packet.ljust(size))]
+    entry = tiff.entry(XMP_TAG, BYTE, len(packet), tiff.word(end + (end & 1)))
+    erased = [Splice(field.start, field.end, bytes(size))] if size > tiff.word_bytes else []
+    return [
+        *erased,
+        Splice(field.at, field.at + len(entry), entry),
+        Splice(end, end, bytes(end & 1) + packet),
+    ]
+
+
+def _in_media(data: bytes) -> Iterator[Block]:
+    room = len(data)  # items may all point to the same bytes
+    for item in find_items(data):
+        if not (item.is_xmp or item.type == b"Exif"):
+            continue
+        room -= sum(extent.length.value for extent in item.extents)
+        if room < 0:
+            return
+        content = b"".join(data[extent.start : extent.end] for extent in item.extents)
+        skipped = 0 if item.is_xmp else 4 + int.from_bytes(content[:4], "big")
+        replace = partial(_replace_item, data, item, content[:skipped])
+        if item.is_xmp:
+            yield Block(kind=Kind.XMP, content=as_utf8(content), replace=replace)
+        else:
+            yield Block(kind=Kind.EXIF, content=content[skipped:], replace=replace)
+
+
+def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[Splice]:
+    """Return the changes that overwrite an item, or move it to a new box at the end of the file when it has grown."""
+    content, splices = head + content, []
+    if len(content) <= sum(extent.length.value for extent in item.extents):
+        for extent in item.extents:
+            piece, content = content[: extent.length.value], content[extent.length.value :]
+            splices.append(Splice(extent.start, extent.end, piece.ljust(extent.length.value)))
+        return splices
+    *_, last = chunks.media_boxes(data)
+    is_open_ended = last.end != len(data) or not any(data[last.start : last.start + 4])
+    if len(item.extents) != 1 or not item.is_in_file or is_open_ended:
+        raise PacketTooLarge("the file's layout leaves no room for a longer XMP packet")
+    (extent,) = item.extents
+    # Without a field for the extent's offset, the item starts at its base.
+    place, base = (
+        (extent.offset, extent.base.value) if extent.offset.end > extent.offset.start else (extent.base, 0)
+    )
+    for number, value in ((place, len(data) + 8 - base), (extent.length, len(content))):
+        if value >= 256 ** (number.end - number.start):
+            raise PacketTooLarge("the file's layout leaves no room for a longer XMP packet")
+        splices.append(Splice(number.start, number.end, value.to_bytes(number.end - number.start, "big")))
+    erased = Splice(extent.start, extent.end, bytes(extent.length.value))
+    return [*splices, erased, Splice(len(data), len(data), chunks.media_box(b"mdat", content))]
+
+
+def _in_gif(data: bytes) -> Iterator[Block]:
+    """Yield the packet of an application extension: it is stored as it is, before a trailer that starts 01 FF FE."""
+    start = data.find(GIF_XMP) + len(GIF_XMP)
+    end = data.find(b"\x01\xff\xfe", start)
+    if len(GIF_XMP) <= start <= end:
+        yield Block(kind=Kind.XMP, content=data[start:end], replace=lambda new: [Splice(start, end, new)])
+
+
+_FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[Block]]]] = MappingProxyType(
+    {
+        PNG: _in_png,
+        JPEG: _in_jpeg,
+        WEBP: _in_webp,
+        TIFF: _in_tiff,
+        AVIF: _in_media,
+        HEIC: _in_media,
+        GIF: _in_gif,
+    }
+)

@@ -1,0 +1,98 @@
+"""The fields of EXIF that hold text, and their removal.
+
+Owns their names and encodings. A field is removed where it is, so that no offset changes and a maker's note stays valid.
+
+Source: EXIF 2.32, sections 4.6.4 and 4.6.5.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from types import MappingProxyType
+from typing import Final
+
+from .blocks import Kind, find_blocks
+from .tiff import ASCII, XMP_TAG, Directory, Field, Tiff
+
+EXIF_DIRECTORY: Final = 0x8769
+USER_COMMENT: Final = 0x9286
+MAKER_NOTE: Final = 0x927C
+WINDOWS_TAGS: Final = range(0x9C9B, 0x9CA0)
+"""Fields that Windows writes in UTF-16."""
+
+NAMES: Final[Mapping[int, str]] = MappingProxyType(
+    {
+        0x010D: "DocumentName",
+        0x010E: "ImageDescription",
+        0x010F: "Make",
+        0x0110: "Model",
+        0x0131: "Software",
+        0x013B: "Artist",
+        0x8298: "Copyright",
+        MAKER_NOTE: "MakerNote",
+        USER_COMMENT: "UserComment",
+        0x9C9B: "XPTitle",
+        0x9C9C: "XPComment",
+        0x9C9D: "XPAuthor",
+        0x9C9E: "XPKeywords",
+        0x9C9F: "XPSubject",
+    }
+)
+"""Other fields are named by their tag, as in `0x010c`."""
+
+TEXT_BYTES_MAX: Final = 2**24
+"""Of all text that is read of one block: fields may all point to the same bytes."""
+
+
+def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
+    """Yield the name and text of each EXIF field of an image file that holds text."""
+    for block in find_blocks(data):
+        tiff = Tiff.of(block.content) if block.kind is Kind.EXIF else None
+        if tiff is not None:
+            yield from ((_name(field), text) for _, field, text in _texts(tiff))
+
+
+def without_texts(exif: bytes, is_removed: Callable[[str, str], bool]) -> bytes:
+    """Return EXIF of the same length without the fields whose name and text are chosen; their bytes become zeros."""
+    tiff = Tiff.of(exif)
+    if tiff is None:
+        return exif
+    changed, tables = bytearray(exif), dict[int, dict[int, bytes]]()
+    for directory, field, text in _texts(tiff):
+        if is_removed(_name(field), text):
+            entries = tables.setdefault(directory.at, tiff.entries(directory))
+            entries.pop(field.tag, None)
+            if field.end - field.start > tiff.word_bytes:
+                changed[field.start : field.end] = bytes(field.end - field.start)
+            table = tiff.table(entries, directory.following)
+            changed[directory.at : directory.end] = table.ljust(directory.end - directory.at, b"\0")
+    return bytes(changed[: len(exif)])
+
+
+def _texts(tiff: Tiff) -> Iterator[tuple[Directory, Field, str]]:
+    room = min(TEXT_BYTES_MAX, 2 * len(tiff.data))
+    for page in tiff.pages():
+        pointer = page.fields.get(EXIF_DIRECTORY)
+        for directory in (page,) if pointer is None else (page, tiff.directory(tiff.first_number(pointer))):
+            for field in directory.fields.values():
+                is_text = field.tag in NAMES or (field.type == ASCII and field.tag != XMP_TAG)
+                if is_text and field.end - field.start <= room:
+                    room -= field.end - field.start
+                    yield directory, field, _decoded(field.tag, tiff.value(field)).strip("\0\ufeff")
+
+
+def _name(field: Field) -> str:
+    return NAMES.get(field.tag, f"{field.tag:#06x}")
+
+
+def _decoded(tag: int, value: bytes) -> str:
+    if tag in WINDOWS_TAGS:
+        return value.decode("utf-16-le", "replace")
+    if tag == USER_COMMENT and value.startswith(b"UNICODE\0"):
+        # Writers disagree on the byte order, whatever that of the block is. Most text is ASCII, whose high bytes are zero.
+        text = value[8:]
+        is_little = text.startswith(b"\xff\xfe") or text[1::2].count(0) > text[::2].count(0)
+        return text.decode("utf-16-le" if is_little else "utf-16-be", "replace")
+    if tag == USER_COMMENT and value.startswith((b"ASCII\0\0\0", b"JIS\0\0\0\0\0", bytes(8))):
+        value = value[8:]
+    return value.decode(errors="replace")

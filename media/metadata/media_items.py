@@ -1,0 +1,121 @@
+"""The items of an AVIF or HEIC file, among which are its XMP and EXIF.
+
+Owns where an item's bytes lie, and how they are replaced.
+
+Source: ISO/IEC 14496-12, sections 8.11.3 (`iloc`) and 8.11.6 (`iinf`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final, NamedTuple
+
+from ..files.chunks import Chunk, media_boxes
+
+ITEMS_MAX: Final = 4_096
+"""Items, and pieces of items, that are read of one file."""
+
+
+class Number(NamedTuple):
+    """A big-endian number, and where it is stored."""
+
+    value: int
+    start: int
+    end: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Extent:
+    """One piece of an item; it starts `offset` bytes after `base`."""
+
+    base: Number
+    offset: Number
+    length: Number
+
+    @property
+    def start(self) -> int:
+        """Where it starts in the file."""
+        return self.base.value + self.offset.value
+
+    @property
+    def end(self) -> int:
+        """Where it ends in the file."""
+        return self.start + self.length.value
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    """One image or block of metadata."""
+
+    type: bytes
+    """Four letters, such as `av01`, `Exif` or `mime`."""
+    is_xmp: bool
+    extents: tuple[Extent, ...]
+    is_in_file: bool
+    """Its offsets count from the start of the file, not from a box."""
+
+
+def inner_boxes(data: bytes, *path: bytes) -> Iterator[Chunk]:
+    """Yield the boxes inside the box to which these names lead; DecodeError when there are too many."""
+    start, end = 0, len(data)
+    for name in path:
+        box = next(
+            (item for item in media_boxes(data, start) if item.name == name and item.start < end), None
+        )
+        if box is None or box.end > end:
+            return
+        start, end = box.end - len(box.content) + (4 if name == b"meta" else 0), box.end
+    for box in media_boxes(data, start):
+        if box.end > end:
+            return
+        yield box
+
+
+def find_items(data: bytes) -> Iterator[Item]:
+    """Yield the items of a file; DecodeError when it has too many boxes."""
+    boxes = {box.name: box for box in inner_boxes(data, b"meta")}
+    if b"iinf" not in boxes or b"iloc" not in boxes:
+        return
+    own = boxes.get(b"idat")
+    places = dict(_places(data, boxes[b"iloc"], 0 if own is None else own.end - len(own.content)))
+    listed = bytes(boxes[b"iinf"].content)
+    for entry in islice(media_boxes(listed, 6 if listed[:1] == b"\0" else 8), ITEMS_MAX):
+        content = bytes(entry.content)
+        after_id = 8 if content[:1] == b"\3" else 6
+        place = places.get(int.from_bytes(content[4:after_id], "big"))
+        kind = content[after_id + 2 : after_id + 6]
+        if place is not None:
+            is_xmp = kind == b"mime" and b"application/rdf+xml" in content
+            yield Item(type=kind, is_xmp=is_xmp, extents=place[0], is_in_file=place[1])
+
+
+def _places(data: bytes, box: Chunk, own_data: int) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
+    """Yield each item's id with its extents, and whether they count from the start of the file."""
+    at, room = box.end - len(box.content), ITEMS_MAX
+
+    def take(size: int) -> Number:
+        nonlocal at
+        at += size
+        return Number(int.from_bytes(data[at - size : at], "big"), at - size, at)
+
+    version, sizes = take(4).value >> 24, take(2).value
+    id_bytes = 2 if version < 2 else 4
+    for _ in range(min(take(id_bytes).value, ITEMS_MAX)):
+        item = take(id_bytes).value
+        method = take(2 if version else 0).value & 15
+        take(2)  # the file that holds it
+        base = take(sizes >> 4 & 15)
+        if method == 1:
+            base = base._replace(value=base.value + own_data)
+        count = take(2).value
+        room -= count
+        if room < 0:
+            return
+        extents = []
+        for _ in range(count):
+            take(sizes & 15 if version else 0)
+            extents.append(Extent(base=base, offset=take(sizes >> 12), length=take(sizes >> 8 & 15)))
+        if at <= box.end and method < 2:
+            yield item, (tuple(extents), method == 0)

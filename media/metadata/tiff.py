@@ -1,0 +1,159 @@
+"""The directories of a TIFF structure, which is also the form of EXIF and of a JPEG's multi-picture index.
+
+Owns where fields and their values lie. Fields and directories that point outside the data are skipped.
+
+Sources: TIFF 6.0, section 2; BigTIFF; EXIF 2.32, section 4.6.3.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from types import MappingProxyType
+from typing import Final, NamedTuple
+
+BYTE: Final = 1
+ASCII: Final = 2
+SHORT: Final = 3
+LONG: Final = 4
+UNDEFINED: Final = 7
+TYPE_BYTES: Final[Mapping[int, int]] = MappingProxyType(
+    {
+        1: 1,
+        2: 1,
+        3: 2,
+        4: 4,
+        5: 8,
+        6: 1,
+        7: 1,
+        8: 2,
+        9: 4,
+        10: 8,
+        11: 4,
+        12: 8,
+        13: 4,
+        16: 8,
+        17: 8,
+        18: 8,
+        129: 1,
+    }
+)
+XMP_TAG: Final = 700
+SUBDIRECTORIES: Final = frozenset({0x8769, 0x8825, 0xA005})
+"""Tags that point to the EXIF, GPS and interoperability directories."""
+
+FIELDS_MAX: Final = 1_024
+"""Fields that are read of one directory."""
+DIRECTORIES_MAX: Final = 1_024
+
+_HEADERS: Final = {
+    b"II*\0": ("<", False),
+    b"MM\0*": (">", False),
+    b"II+\0": ("<", True),
+    b"MM\0+": (">", True),
+}
+
+
+class Field(NamedTuple):
+    """One entry of a directory."""
+
+    tag: int
+    type: int
+    at: int
+    """Where the entry is."""
+    start: int
+    """Where its value is, inside the entry or elsewhere."""
+    end: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Directory:
+    """One image file directory."""
+
+    at: int
+    end: int
+    """Where it ends, after the pointer to the next one."""
+    fields: Mapping[int, Field]
+    following: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tiff:
+    """Bytes that start with a TIFF header."""
+
+    data: bytes
+    order: str
+    """Byte order, as `struct` writes it."""
+    is_big: bool
+
+    @classmethod
+    def of(cls, data: bytes) -> Tiff | None:
+        """Return the structure of these bytes; None when they have no TIFF header."""
+        header = _HEADERS.get(data[:4])
+        return None if header is None else cls(data=data, order=header[0], is_big=header[1])
+
+    @property
+    def word_bytes(self) -> int:
+        """The size of an offset, which is also where the header has the offset of the first directory."""
+        return 8 if self.is_big else 4
+
+    @property
+    def entry_bytes(self) -> int:
+        """The size of one entry."""
+        return 4 + 2 * self.word_bytes
+
+    def number(self, start: int, size: int) -> int:
+        """Return the unsigned number at this place."""
+        return int.from_bytes(self.data[start : start + size], "little" if self.order == "<" else "big")
+
+    def first_number(self, field: Field) -> int:
+        """Return the first value of a field of whole numbers."""
+        return self.number(field.start, TYPE_BYTES[field.type])
+
+    def value(self, field: Field) -> bytes:
+        """Return the bytes of a field's value."""
+        return self.data[field.start : field.end]
+
+    def word(self, number: int) -> bytes:
+        """Return an offset or a count as it is stored."""
+        return struct.pack(self.order + ("Q" if self.is_big else "I"), number)
+
+    def entry(self, tag: int, kind: int, size: int, value: bytes) -> bytes:
+        """Return an entry for a value of `size` bytes; `value` is the value itself if it fits, else its offset."""
+        head = struct.pack(self.order + "HH", tag, kind) + self.word(size // TYPE_BYTES[kind])
+        return head + value.ljust(self.word_bytes, b"\0")
+
+    def table(self, entries: Mapping[int, bytes], following: int) -> bytes:
+        """Return a directory of these entries, which are given by tag."""
+        count = struct.pack(self.order + ("Q" if self.is_big else "H"), len(entries))
+        return count + b"".join(entries[tag] for tag in sorted(entries)) + self.word(following)
+
+    def entries(self, directory: Directory) -> dict[int, bytes]:
+        """Return the entries of a directory as they are stored, by tag."""
+        return {
+            tag: self.data[item.at : item.at + self.entry_bytes] for tag, item in directory.fields.items()
+        }
+
+    def directory(self, at: int) -> Directory:
+        """Read the directory at an offset."""
+        word, head = self.word_bytes, 8 if self.is_big else 2
+        count = min(self.number(at, head), FIELDS_MAX, max(len(self.data) - at - head, 0) // self.entry_bytes)
+        end = at + head + count * self.entry_bytes
+        fields = {}
+        for entry in range(at + head, end, self.entry_bytes):
+            tag, kind = struct.unpack_from(self.order + "HH", self.data, entry)
+            size = self.number(entry + 4, word) * TYPE_BYTES.get(kind, 0)
+            start = entry + 4 + word if size <= word else self.number(entry + 4 + word, word)
+            if kind in TYPE_BYTES and start + size <= len(self.data):
+                fields[tag] = Field(tag, kind, entry, start, start + size)
+        return Directory(at=at, end=end + word, fields=fields, following=self.number(end, word))
+
+    def pages(self) -> Iterator[Directory]:
+        """Yield the chain of directories that starts at the header, each once."""
+        at, seen = self.number(self.word_bytes, self.word_bytes), {0}
+        while at not in seen and at < len(self.data) and len(seen) <= DIRECTORIES_MAX:
+            seen.add(at)
+            page = self.directory(at)
+            yield page
+            at = page.following
