@@ -22,6 +22,7 @@ from ..node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
+from .escapes import escaped
 
 __all__ = (
     "ADVICE",
@@ -207,4 +208,4 @@ def _one_line(text: str) -> str:
 
 
 def _say(line: str) -> None:
-    click.echo(line, err=True)
+    click.echo(escaped(line), err=True)

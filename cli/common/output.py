@@ -1,10 +1,15 @@
-"""What commands print: data on stdout, as text for people or as JSON for programs; talk on stderr."""
+"""What commands print: data on stdout, as text for people or as JSON for programs; talk on stderr.
+
+Names of files and certificates may hold anything, so everything printed here has its control characters written out.
+"""
 
 import json
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import click
+
+from ..escapes import escaped, escaped_json
 
 if TYPE_CHECKING:
     from ...media.files.finder import LeftOut
@@ -15,15 +20,25 @@ _GAP: Final = "  "
 def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
     """Print `content` as JSON, or else `lines`."""
     if as_json:
-        click.echo(json.dumps(content, indent=2, ensure_ascii=False))
+        show_json(content, indent=2)
         return
     for line in lines:
-        click.echo(line)
+        show(line)
+
+
+def show(line: str) -> None:
+    """Print one line of data."""
+    click.echo(escaped(line))
+
+
+def show_json(content: Any, *, indent: int | None = None) -> None:
+    """Print JSON. It has the same value as `content`; what could steer a terminal is in JSON's own escapes."""
+    click.echo(escaped_json(json.dumps(content, indent=indent, ensure_ascii=False)))
 
 
 def say(line: str) -> None:
     """Print one line of talk."""
-    click.echo(line, err=True)
+    click.echo(escaped(line), err=True)
 
 
 def say_left_out(left_out: "LeftOut") -> None:

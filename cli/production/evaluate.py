@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import click
 
 from ..common.options import LongNameOption, examples, json_option
-from ..common.output import emit
+from ..common.output import emit, say
 from ..common.producer_options import (
     checkpoint_option,
     device_option,
@@ -122,7 +122,7 @@ def evaluate(
     if out is not None:
         document = evaluation.write_evaluation(found, out)
         write_stages(out, extend(stages, evaluation.evaluation_record(found, document, stages)))
-        click.echo(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}", err=True)
+        say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
     emit(found.to_json(), as_json=as_json, lines=_lines(found))
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.options import LongNameOption, examples, json_option
-from ..common.output import emit, say
+from ..common.output import emit, say, show_json
 from ..common.producer_options import device_option, progress_bar, resnet_weights_option, show, tell_census
 from ..common.stopping import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
@@ -258,9 +258,7 @@ def _without_copies(
 
 def emit_line(content: dict[str, Any]) -> None:
     """Print one line of JSON, so that the last line of the output is the result."""
-    import json
-
-    click.echo(json.dumps(content, ensure_ascii=False))
+    show_json(content)
 
 
 def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":

@@ -263,20 +263,19 @@ def _announce(run: "TrainingRun") -> None:
     from ...gan.model.presets import deviations
 
     trainer, preset = run.trainer, run.config.preset
-    click.echo(
+    say(
         f"{preset}: generator {parameter_count(trainer.generator):,} weights, discriminator "
         f"{parameter_count(trainer.discriminator):,}; {run.training_images:,} faces of "
-        f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}",
-        err=True,
+        f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}"
     )
     if run.training_images < run.config.batch:
         say(
             f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be learned by heart"
         )
     for line in deviations(preset):
-        click.echo(f"deviation from the paper: {line}", err=True)
+        say(f"deviation from the paper: {line}")
     if trainer.images_seen:
-        click.echo(f"resumed after {trainer.images_seen:,} images", err=True)
+        say(f"resumed after {trainer.images_seen:,} images")
 
 
 def _run(run: "TrainingRun", checkpoint_images: int) -> "RunResult":

@@ -9,11 +9,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import click
-
 from ..common.auditing import trusted_and_kept
 from ..common.hexadecimal import hash_unless_file
-from ..common.output import emit, say, say_left_out
+from ..common.output import emit, say, say_left_out, show
 from ..errors import UsageError
 
 if TYPE_CHECKING:
@@ -71,7 +69,7 @@ def audit_many(
             done = 0
             async for item in audit_each(client, _left(given, file), trusted=trusted, keeper=keeper):
                 if file is None:
-                    click.echo(line(item))
+                    show(line(item))
                     rows.append(row_of(item))
                 else:
                     file.add(item)

@@ -4,7 +4,9 @@ import json
 
 import pytest
 
+from facechain.cli.common.output import emit, say
 from facechain.cli.common.producer_options import show
+from facechain.cli.errors import report
 
 
 def test_a_list_is_words_for_people_and_a_list_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
@@ -17,3 +19,25 @@ def test_a_list_is_words_for_people_and_a_list_for_programs(capsys: pytest.Captu
     ]
     show(result, as_json=True)
     assert json.loads(capsys.readouterr().out) == result
+
+
+HOSTILE = "a\x1b]0;title\x07\x9b2J\nforged\u202e\udcff é写真.png"
+WRITTEN_OUT = "a\\x1b]0;title\\x07\\x9b2J\\x0aforged\\u202e\\udcff é写真.png\n"
+
+
+def test_names_cannot_steer_the_terminal_or_start_a_line(capsys):
+    emit(None, as_json=False, lines=[HOSTILE])
+    say(HOSTILE)
+    assert capsys.readouterr() == (WRITTEN_OUT, WRITTEN_OUT)
+
+
+def test_json_keeps_its_value_without_raw_control_characters(capsys):
+    emit({"name": HOSTILE}, as_json=True, lines=())
+    printed = capsys.readouterr().out
+    assert json.loads(printed) == {"name": HOSTILE}
+    assert all(line.isprintable() for line in printed.split("\n"))
+
+
+def test_an_error_writes_out_the_control_characters_of_a_name(capsys):
+    report(FileNotFoundError(2, "No such file", "a\x1b]0;title\x07.png"))
+    assert "a\\x1b]0;title\\x07.png" in capsys.readouterr().err
