@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -12,7 +13,8 @@ from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.options import examples, json_option
 from ..common.output import emit, facts, say
 from ..common.watermarking import trustmark_models_option
-from ..errors import ExitCode, NotFoundError, UsageError
+from ..errors import ExitCode, NotFoundError
+from .read_many import Answer, read_many
 
 STATES: Final = {
     "trusted": "intact, by a signer that you trust",
@@ -25,9 +27,13 @@ UNKNOWN_SIGNER: Final = "signingCredential.untrusted"
 
 @click.command(
     short_help="Tell what the marks in a picture say, whoever set them.",
-    epilog=examples("facechain read face.png", "facechain read face.png --trust root.pem --json"),
+    epilog=examples(
+        "facechain read face.png",
+        "facechain read downloads/",
+        "facechain read face.png --trust root.pem --json",
+    ),
 )
-@click.argument("image", type=click.Path(path_type=Path, exists=True, dir_okay=False))
+@click.argument("image", type=click.Path(path_type=Path, exists=True))
 @click.option(
     "--trust",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
@@ -39,31 +45,42 @@ UNKNOWN_SIGNER: Final = "signingCredential.untrusted"
 def read(*, image: Path, trust: Path | None, trustmark_models: Path | None, as_json: bool) -> int:
     """Tell what IMAGE says of itself: its C2PA manifest, IPTC's field for how it was made, and facechain's watermark.
 
+    IMAGE may be a folder or zip archive, which stands for all images in it.
+
     Nothing that the picture names is fetched. Exit codes: 0 the marks hold, 1 there are none, 2 they do not hold.
     """
+    from ...media.files.finder import holds_many
+    from ...media.files.source import read_path
     from ...media.marks.certificates import read_roots
-    from ...media.marks.reading import read_marks
-    from ...media.pixels.image import MAX_FILE_BYTES
 
-    if image.stat().st_size > MAX_FILE_BYTES:
-        raise UsageError(str(image), expected=f"at most {MAX_FILE_BYTES} bytes", got="more")
     roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))
-    data = image.read_bytes()
-    watermark, trustmark = _read_watermarks(data, TrustMarkReader(trustmark_models, say))
-    told = read_marks(data, roots=roots)
-    if told is None and (watermark or trustmark):
-        told = {"manifest": None, "source_field": None, "manifests": {}}
-    if told is None:
+    answer = partial(_answer, roots=roots, trustmarks=TrustMarkReader(trustmark_models, say))
+    if holds_many(image):
+        return read_many(image, answer, as_json=as_json)
+    found = answer(read_path(str(image)))
+    if found.exit_code is ExitCode.NOT_FOUND:
         raise NotFoundError(
             str(image),
             expected="a mark",
             got="none",
             advice="that says nothing of its origin, since marks are easily removed; ask the registry: facechain audit",
         )
+    emit(found.content, as_json=as_json, lines=found.lines)
+    return found.exit_code
+
+
+def _answer(data: bytes, *, roots: bytes, trustmarks: TrustMarkReader) -> Answer:
+    from ...media.marks.reading import read_marks
+
+    watermark, trustmark = _read_watermarks(data, trustmarks)
+    told = read_marks(data, roots=roots)
+    if told is None and (watermark or trustmark):
+        told = {"manifest": None, "source_field": None, "manifests": {}}
+    if told is None:
+        return Answer(exit_code=ExitCode.NOT_FOUND, content={}, lines=[])
     told |= {"watermark": watermark, "trustmark": trustmark}
-    emit(told, as_json=as_json, lines=_lines(told))
-    manifest = told["manifest"]
-    return ExitCode.FAILED if manifest is not None and manifest["state"] == "invalid" else ExitCode.OK
+    is_invalid = told["manifest"] is not None and told["manifest"]["state"] == "invalid"
+    return Answer(exit_code=ExitCode.FAILED if is_invalid else ExitCode.OK, content=told, lines=_lines(told))
 
 
 def _read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> tuple[str | None, str | None]:

@@ -197,10 +197,11 @@ class ZipSource:
             )
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`. What a member claims about its size is not believed."""
+        """See :class:`Source`."""
+        size = self.size_of(name)
+        _check_size(size, max_bytes, self.describe(name), self._error)
         with self.open(name) as file:
-            data = file.read(max_bytes + 1)
-        return _bounded(data, max_bytes, self.describe(name), self._error)
+            return file.read(size + 1)
 
     def head(self, name: str) -> bytes:
         """See :class:`Source`."""
@@ -254,13 +255,15 @@ class SubSource:
         return self._inner.describe(self._prefix + name)
 
 
-def read_path(path: str, max_bytes: int, error: type[FileRejected]) -> bytes:
+def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileRejected] = FileRejected) -> bytes:
     """Return the bytes of a file on disk; raise `error` when it is longer than that or cannot be read."""
     try:
+        _check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path costs as much again
         data = read_file(path, max_bytes)
     except OSError as cause:
         raise unreadable(path, cause, error) from cause
-    return _bounded(data, max_bytes, path, error)
+    _check_size(len(data), max_bytes, path, error)  # a pipe, or a file that grows
+    return data
 
 
 def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
@@ -281,7 +284,6 @@ def _link(what: str, error: type[FileRejected]) -> FileRejected:
     )
 
 
-def _bounded(data: bytes, max_bytes: int, what: str, error: type[FileRejected]) -> bytes:
-    if len(data) > max_bytes:
+def _check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
+    if size_bytes > max_bytes:
         raise error(what, expected=f"at most {max_bytes} bytes", got="more")
-    return data

@@ -1,0 +1,60 @@
+"""`facechain read` of a folder or zip archive: an answer for each image, and one exit code."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from ...media.errors import ExplainedError
+from ..common.output import say, say_left_out, show
+from ..errors import ExitCode
+
+RESULTS: Final = {
+    ExitCode.OK: "marked",
+    ExitCode.NOT_FOUND: "no-mark",
+    ExitCode.FAILED: "invalid",
+}
+UNREADABLE: Final = "unreadable"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Answer:
+    """What `read` reports of one image, as JSON and for people."""
+
+    exit_code: ExitCode
+    content: dict[str, Any]
+    lines: list[str]
+
+
+def read_many(path: Path, answer: Callable[[bytes], Answer], *, as_json: bool) -> int:
+    """Print the answer for each image below `path`, and return the gravest exit code."""
+    from ...media.files.finder import each_image
+    from ..printed.audit_rows import Row, summary
+
+    rows = []
+    for image in each_image([path], on_left_out=say_left_out):
+        try:
+            found = answer(image.read())
+        except ExplainedError as error:
+            reason = error.diagnostics()
+            found = Answer(exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason])
+        row = Row(
+            subject=image.name, result=RESULTS.get(found.exit_code, UNREADABLE), exit_code=found.exit_code
+        )
+        rows.append(row)
+        if as_json:
+            show(
+                json.dumps(
+                    {"subject": row.subject, "result": row.result, "exit_code": row.exit_code} | found.content
+                )
+            )
+            continue
+        show(f"{row.result.upper().replace('-', ' ')}  {row.subject}")
+        for line in found.lines:
+            show(f"  {line}")
+    total = summary(rows)
+    say(f"{len(rows)} read: " + ", ".join(f"{count} {result}" for result, count in total["results"].items()))
+    return int(total["exit_code"])
