@@ -60,10 +60,15 @@ def create_application(context: ApiContext) -> web.Application:
     for route in ROUTES:
         app.router.add_route(route.method, route.path, route.handler)
     app.router.add_get(OPENAPI_PATH, _get_openapi)
+    app.on_cleanup.append(_close_uploads)
     add_pages(app)
     _answer_head(app.router)
     app.router.add_route("*", MISSING_OBJECTS, _refuse_method)
     return app
+
+
+async def _close_uploads(app: web.Application) -> None:
+    app[CONTEXT].uploads.close()
 
 
 async def _refuse_method(request: web.Request) -> web.Response:

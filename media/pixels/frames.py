@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import struct
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,20 +11,34 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import DecodeError
-from ..files.chunks import png_chunks
-from ..files.formats import GIF, JPEG, PNG, TIFF, WEBP, Format
+from ..files.chunks import png_chunks, webp_chunks
+from ..files.formats import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .picture import PictureUnreadable, exif_turn, find_turn, open_picture
 from .png_frames import png_frames
 from .samples import Frame, flatten, frame_of, shallow_frame, turned
 
 if TYPE_CHECKING:
+    from PIL.Image import Transpose
     from PIL.ImageFile import ImageFile
 
-__all__ = ["AS_STORED", "Frame", "decoding", "first_frame_as_shown", "flatten", "read_frames"]
+__all__ = [
+    "AS_STORED",
+    "Frame",
+    "check_image",
+    "decoding",
+    "first_frame_as_shown",
+    "flatten",
+    "is_large",
+    "read_frames",
+    "stored_turn",
+]
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
 """Formats whose pixels are registered as they are stored; others are turned as their metadata asks for."""
+
+LARGE_PIXELS: Final = 2**24
+"""Pixels above which decoding an image takes more than about 120 MB."""
 
 TIFF_SUBFILE: Final = 254
 TIFF_REDUCED: Final = 1
@@ -68,14 +83,44 @@ def read_frames(data: bytes) -> Iterator[Frame]:
         yield frame
 
 
+def check_image(data: bytes) -> None:
+    """Raise ImageRejected unless the bytes are an image. Only the first frame is decoded, and of a large image none."""
+    if not is_large(data):
+        next(read_frames(data))
+
+
+def is_large(data: bytes) -> bool:
+    """Tell by its header whether a file is an image within the limits that has more than `LARGE_PIXELS`."""
+    try:
+        with decoding():
+            found = check_container(data)
+            if found is PNG:
+                sizes = [struct.unpack_from(">II", data, 16)]
+            else:
+                picture = open_checked(data)
+                sizes = [picture.size]
+                if found is TIFF and picture.width * picture.height <= LARGE_PIXELS:
+                    sizes += _tiff_pages(picture).values()
+    except ImageRejected:
+        return False
+    return any(width * height > LARGE_PIXELS for width, height in sizes)
+
+
+def stored_turn(data: bytes) -> Transpose | None:
+    """Return how viewers turn a PNG or WebP, which is registered as it is stored; None for other formats."""
+    found = format_of(data)
+    chunks = png_chunks(data) if found is PNG else webp_chunks(data) if found is WEBP else ()
+    exif = next((chunk.content for chunk in chunks if chunk.name in {b"eXIf", b"EXIF"}), None)
+    return None if exif is None else exif_turn(bytes(exif))
+
+
 def first_frame_as_shown(data: bytes) -> Frame:
     """Return the first frame as viewers turn it, also of a raw file's preview and of samples that are too deep.
 
     Call it inside `decoding`.
     """
     if check_container(data) is PNG:
-        exif = next((bytes(chunk.content) for chunk in png_chunks(data) if chunk.name == b"eXIf"), b"")
-        return turned(next(png_frames(data)), exif_turn(exif))
+        return turned(next(png_frames(data)), stored_turn(data))
     picture = open_checked(data)
     try:
         frame = frame_of(picture, partial(open_picture, data))
@@ -110,14 +155,14 @@ def _frame_numbers(picture: ImageFile, found: Format) -> list[int]:
     return list(range(count))
 
 
-def _tiff_pages(picture: ImageFile) -> list[int]:
-    """Return the pages that are no thumbnails. In a camera's raw file, a decoder finds only the thumbnail."""
-    pages: list[int] = []
+def _tiff_pages(picture: ImageFile) -> dict[int, tuple[int, int]]:
+    """Return number and size of the pages that are no thumbnails. In a camera's raw file, a decoder finds only the thumbnail."""
+    pages: dict[int, tuple[int, int]] = {}
     number, pixels = 0, 0
     while True:
         if not getattr(picture, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
             check_size(*picture.size)
-            pages.append(number)
+            pages[number] = picture.size
             pixels += picture.width * picture.height
         elif number == 0:
             raise ImageRejected("image-format", expected="a whole image", got="a preview, as in a raw file")

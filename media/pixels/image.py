@@ -14,10 +14,19 @@ import struct
 from dataclasses import dataclass
 from itertools import groupby
 
+from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256, tagged_hash
 from ..files.chunks import webp_chunks
-from ..files.formats import AVIF, FORMATS, HEIC, JPEG, MAX_FILE_BYTES, PNG, PNG_SIGNATURE, WEBP, format_of
-from .frames import AS_STORED, TIFF_REDUCED, TIFF_SUBFILE, decoding, first_frame_as_shown, read_frames
+from ..files.formats import AVIF, FORMATS, HEIC, JPEG, MAX_FILE_BYTES, PNG_SIGNATURE, WEBP, format_of
+from .frames import (
+    AS_STORED,
+    TIFF_REDUCED,
+    TIFF_SUBFILE,
+    decoding,
+    first_frame_as_shown,
+    read_frames,
+    stored_turn,
+)
 from .limits import (
     MAX_CHUNKS,
     MAX_PIXELS,
@@ -123,10 +132,12 @@ def decode_for_look(data: bytes) -> Pixels | None:
 
 
 def decode_if_turned(data: bytes) -> Pixels | None:
-    """Decode a PNG or WebP with EXIF as viewers show it, which may not be as it is registered; None of all others."""
-    found = format_of(data)
-    has_exif = (found is PNG and b"eXIf" in data) or (found is WEBP and b"EXIF" in data)
-    return decode_for_look(data) if has_exif else None
+    """Decode a PNG or WebP that viewers turn as they show it, which is not as it is registered; None of all others."""
+    try:
+        turn = stored_turn(data)
+    except DecodeError:
+        return None
+    return None if turn is None else decode_for_look(data)
 
 
 def is_lossy(data: bytes) -> bool:

@@ -14,7 +14,7 @@ Source: ``docs/protocol.md``, section "Perceptual hash".
 from __future__ import annotations
 
 import math
-from functools import cache
+from functools import cache, lru_cache
 from typing import TYPE_CHECKING, Any
 
 from ...consensus.payloads import PERCEPTUAL_BYTES
@@ -34,6 +34,9 @@ BLOCK = 16
 
 IMAGES_AT_ONCE = 256
 """Images in one array: enough that their number costs nothing, and few enough for a processor's cache."""
+
+PIXELS_AT_ONCE = 2**18
+"""Larger images are averaged in strips."""
 
 MATCH_DISTANCE = 48
 """Greatest distance at which an image is called an altered copy of a registered one.
@@ -103,17 +106,29 @@ def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
     import numpy as np
 
     height, width = images.shape[1:3]
-    luma = np.zeros(images.shape[:3], dtype=np.uint32)
-    for channel, weight in enumerate(LUMA_WEIGHTS):
-        luma += images[..., channel] * np.uint32(weight)
     if height == width == GRID:  # every sample is a cell
-        return (luma * np.uint32(CELL_SCALE) // np.uint32(LUMA_SCALE)).astype(np.int32)
-    sums = (_averaging(height) @ luma.astype(np.float64) @ _averaging(width).T).astype(np.int64)
-    cells: NDArray[np.int32] = (sums * CELL_SCALE // (LUMA_SCALE * width * height)).astype(np.int32)
+        return (_luma(images) * np.uint32(CELL_SCALE) // np.uint32(LUMA_SCALE)).astype(np.int32)
+    down, across = _averaging(height), _averaging(width).T
+    rows = max(1, PIXELS_AT_ONCE // (len(images) * width))
+    sums = np.zeros((len(images), GRID, GRID))
+    for top in range(0, height, rows):
+        sums += down[:, top : top + rows] @ (_luma(images[:, top : top + rows]).astype(np.float64) @ across)
+    cells: NDArray[np.int32] = (sums.astype(np.int64) * CELL_SCALE // (LUMA_SCALE * width * height)).astype(
+        np.int32
+    )
     return cells
 
 
-@cache
+def _luma(images: NDArray[np.uint8]) -> NDArray[np.uint32]:
+    import numpy as np
+
+    luma = np.zeros(images.shape[:3], dtype=np.uint32)
+    for channel, weight in enumerate(LUMA_WEIGHTS):
+        luma += images[..., channel] * np.uint32(weight)
+    return luma
+
+
+@lru_cache(maxsize=4)
 def _averaging(size: int) -> Any:
     """Matrix of shape (GRID, size): how many 1/GRID parts of each sample lie in each cell."""
     import numpy as np

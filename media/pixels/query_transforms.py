@@ -25,6 +25,7 @@ from .perceptual import (
     LUMA_SCALE,
     LUMA_WEIGHTS,
     MATCH_DISTANCE,
+    PIXELS_AT_ONCE,
     cosines,
     is_telling,
     perceptual_hash,
@@ -98,7 +99,7 @@ def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, 
 
 
 def look_as_shown(data: bytes) -> bytes | None:
-    """Return the look in viewers of a file whose pixels are registered unturned; None when it has no EXIF."""
+    """Return the look in viewers of a file whose pixels are registered unturned; None when viewers do not turn it."""
     pixels = decode_if_turned(data)
     return None if pixels is None else perceptual_hash(pixels)
 
@@ -129,18 +130,17 @@ def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
     """Return the luma plane, averaged over whole blocks of samples where the picture is large."""
     import numpy as np
 
-    luma = np.zeros(samples.shape[:2], dtype=np.float32)
-    for channel, weight in enumerate(LUMA_WEIGHTS):
-        luma += samples[..., channel] * np.float32(weight / LUMA_SCALE)
+    rows, columns = (max(1, side // SIDE_PIXELS) for side in samples.shape[:2])
+    height, width = samples.shape[0] // rows, samples.shape[1] // columns
+    blocks = samples[: height * rows, : width * columns].reshape(height, rows, width, columns, 3)
+    weights = np.asarray(LUMA_WEIGHTS, np.float32) / np.float32(LUMA_SCALE * rows * columns)
+    luma = np.empty((height, width), dtype=np.float32)
+    step = max(1, PIXELS_AT_ONCE // (rows * samples.shape[1]))
+    for top in range(0, height, step):
+        lines = blocks[top : top + step].sum(axis=1, dtype=np.float32)
+        luma[top : top + step] = lines.reshape(len(lines), width, 3 * columns) @ np.tile(weights, columns)
     luma -= luma.mean()
-    height, width = samples.shape[:2]
-    rows, columns = max(1, height // SIDE_PIXELS), max(1, width // SIDE_PIXELS)
-    if rows == columns == 1:
-        return luma
-    height, width = height // rows, width // columns
-    blocks = luma[: height * rows, : width * columns].reshape(height, rows, width, columns)
-    reduced: NDArray[np.float32] = blocks.mean(axis=(1, 3))
-    return reduced
+    return luma
 
 
 def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np.float32]:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import numpy as np
 from numpy.typing import NDArray
 
+from ..pixels.scaling import strips_of
 from .waves import WAVES, Carriers
 
 if TYPE_CHECKING:
@@ -36,7 +37,11 @@ def grey_of(pixels: Pixels) -> Image:
     """Return the luma of a picture."""
     from PIL import Image
 
-    return Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb).convert("L")
+    grey, top = Image.new("L", (pixels.width, pixels.height)), 0
+    for strip in strips_of(pixels):
+        grey.paste(strip.convert("L"), (0, top))
+        top += strip.height
+    return grey
 
 
 def working_copy(grey: Image, side: int = SIDE) -> Light:

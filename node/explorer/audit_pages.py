@@ -29,7 +29,7 @@ async def audit_image(request: web.Request) -> web.Response:
     if not image and not proof:
         raise bad_request("image", expected="a file", got="none; choose one and try again")
     context = context_of(request)
-    upload = await context.reader.run(lambda: examine(image)) if image else None
+    upload = await context.uploads.run(image, examine) if image else None
     asked = search_of(context.node)
     result = None if upload is None else await context.reader.view(lambda found: audit(found, upload, asked))
     checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None

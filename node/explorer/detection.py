@@ -39,7 +39,7 @@ async def detect_picture(request: web.Request) -> web.Response:
     """What all layers say of a picture that was sent."""
     data = await uploaded_picture(request)
     context = context_of(request)
-    upload = await context.reader.run(lambda: examine(data))
+    upload = await context.uploads.run(data, examine)
     if upload.look is None:
         raise bad_request("image", expected="a picture", got=upload.rejected)
     asked = search_of(context.node)

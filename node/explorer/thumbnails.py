@@ -16,10 +16,12 @@ from aiohttp import web
 from PIL import Image
 
 from ...media.pixels.image import Pixels, decode_for_look
+from ...media.pixels.scaling import reduced
 from ..api.base.objects import ObjectFolder
 from ..api.base.parameters import path_hash
 from ..api.base.problems import ApiProblem, not_found
-from ..api.handlers.context import context_of
+from ..api.base.uploads import Uploads
+from ..api.handlers.context import CONTEXT, context_of
 
 SIDE_PIXELS: Final = 256
 """A smaller picture keeps its size, so that faces of 32 pixels stay exactly what they are."""
@@ -30,7 +32,7 @@ EXACT_SIDE_PIXELS: Final = 64
 JPEG_QUALITY: Final = 82
 KEPT_BYTES: Final = 16 << 20
 WAITING_MAX: Final = 200
-"""Thumbnails that wait to be made. A picture has at most 16.8 megapixels, so one takes a second at the very most."""
+"""Thumbnails that wait to be made."""
 
 CACHE: Final = "private, max-age=3600"
 """An operator may hide a picture, so nobody keeps one for long."""
@@ -52,6 +54,7 @@ def make_thumbnail(data: bytes) -> Thumbnail | None:
 
 def small_copy(pixels: Pixels) -> Thumbnail:
     """Encode decoded pixels, scaled down if they are many."""
+    pixels = reduced(pixels, (4 * SIDE_PIXELS) ** 2)
     picture = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
     picture.thumbnail((SIDE_PIXELS, SIDE_PIXELS))
     buffer = io.BytesIO()
@@ -67,9 +70,12 @@ class Thumbnails:
     """Makes them one at a time in a thread of its own, and keeps those that were asked for last."""
 
     kept_bytes: int = KEPT_BYTES
+    uploads: Uploads = field(default_factory=Uploads)
+    """Large images take turns with uploaded ones."""
     _kept: dict[bytes, Thumbnail] = field(default_factory=dict)
     _size: int = 0
     _waiting: int = 0
+    _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
@@ -93,12 +99,21 @@ class Thumbnails:
             )
         self._waiting += 1
         try:
-            made = await loop.run_in_executor(self._thread, _make, objects, digest)
+            made = await self._make(objects, digest)
         finally:
             self._waiting -= 1
         if made is not None:
             self._keep(digest, made)
         return made
+
+    async def _make(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
+        loop = asyncio.get_running_loop()
+        async with self._making:  # so that only one file is in memory
+            data = await loop.run_in_executor(self._thread, objects.get, digest)
+            if data is None:
+                return None
+            async with self.uploads.alone_if_large(data):
+                return await loop.run_in_executor(self._thread, make_thumbnail, data)
 
     def _keep(self, digest: bytes, made: Thumbnail) -> None:
         if digest not in self._kept:
@@ -110,11 +125,6 @@ class Thumbnails:
     def close(self) -> None:
         """End the thread."""
         self._thread.shutdown(wait=False, cancel_futures=True)
-
-
-def _make(objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
-    data = objects.get(digest)
-    return None if data is None else make_thumbnail(data)
 
 
 THUMBNAILS: Final[web.AppKey[Thumbnails]] = web.AppKey("thumbnails", Thumbnails)
@@ -131,7 +141,7 @@ async def thumbnail(request: web.Request) -> web.Response:
 
 def add_thumbnails(app: web.Application) -> None:
     """Add the route, and end the thread with the server."""
-    made = Thumbnails()
+    made = Thumbnails(uploads=app[CONTEXT].uploads)
     app[THUMBNAILS] = made
 
     async def close(_app: web.Application) -> None:

@@ -18,7 +18,7 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.block import Block
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Retract
-from ...media.pixels.image import decode_image
+from ...media.pixels.frames import check_image
 from ...media.pixels.plain_png import is_plain
 from ..blocks.stored_block import whole
 from ..chain.runner import ChainRunner
@@ -311,7 +311,7 @@ def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[
 def _is_image(data: bytes) -> bool:
     if not is_plain(data):
         try:
-            decode_image(data)
+            check_image(data)
         except ConsensusError:
             return False
     return True

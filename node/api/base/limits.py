@@ -56,8 +56,14 @@ MANIFESTS_PER_STEP: Final = 1_024
 MANIFESTS_SECONDS: Final = 10.0
 """How long a question waits for that, when many images are new."""
 
-WATERMARK_TURN_SECONDS: Final = 10.0
-"""How long a picture waits to be searched for a watermark. One at a time is, in up to a second."""
+UPLOADS_AT_ONCE: Final = 2
+"""Uploaded images that are decoded and examined at a time."""
+UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
+"""Of all uploaded images that are being examined or wait for it."""
+UPLOAD_WAIT_SECONDS: Final = 30.0
+"""How long an uploaded image waits for its turn."""
+WATERMARK_TURN_SECONDS: Final = UPLOAD_WAIT_SECONDS
+"""The earlier name of `UPLOAD_WAIT_SECONDS`."""
 
 BAN_SECONDS_MAX: Final = 10 * 365 * 86_400
 """Longest ban: ten years."""

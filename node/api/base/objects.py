@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ....consensus.base.hashing import sha256
 from ....media.files.formats import format_of
-from ....media.pixels.image import decode_image
+from ....media.pixels.frames import check_image
 from ....media.pixels.plain_png import is_plain
 from ...keys.sealed_files import MAGIC, is_sealed
 from ...pictures.fetched import FetchedImages
@@ -146,7 +146,7 @@ class ObjectFolder:
     def keep(self, digest: bytes, data: bytes) -> bool:
         """Keep an image, plain or encrypted, whose bytes are known to hash to `digest`; see :meth:`put`."""
         if not is_plain(data) and not is_sealed(data):
-            decode_image(data)
+            check_image(data)
         with self._lock:
             return self._write(digest, data)
 

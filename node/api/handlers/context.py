@@ -30,6 +30,7 @@ from ..base.objects import ObjectFolder
 from ..base.port import NodePort, Registrar
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem
 from ..base.snapshot import Snapshot, SnapshotReader
+from ..base.uploads import Uploads
 from ..views.statements import Pooled
 from .metrics import Metrics
 
@@ -121,7 +122,8 @@ class ApiContext:
     """Of the images in `objects`."""
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Held while a picture is searched for a watermark."""
+    """No longer used by the node: `uploads` gives the turns."""
+    uploads: Uploads = field(default_factory=Uploads)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
     """Held while many images are kept: two threads that do it take longer than one after the other."""
     headers: HeaderProver = field(default_factory=HeaderProver)

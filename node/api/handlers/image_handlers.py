@@ -43,7 +43,8 @@ async def post_images(request: web.Request) -> web.Response:
     context.load.registrations += 1
     try:
         body = await read_body(request, context.config.read_body_seconds)
-        receipt = await register(body, key=key, api=_own_address(request), token=context.config.token)
+        async with context.uploads.alone_if_large(body):
+            receipt = await register(body, key=key, api=_own_address(request), token=context.config.token)
     finally:
         context.load.registrations -= 1
     return web.json_response(receipt, status=200 if receipt["resubmission"] else 202)

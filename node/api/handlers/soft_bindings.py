@@ -87,7 +87,7 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
             expected="image/*",
         )
     data = await read_body(request, context.config.read_body_seconds)
-    wanted = await context.reader.run(lambda: _examine(data))
+    wanted = await context.uploads.run(data, _examine)
     found = await context.reader.view(lambda snapshot: list(_copies(snapshot, wanted, limit)))
     watermark = None if found else await find_watermark(context, data)
     if watermark is not None:

@@ -11,7 +11,7 @@ from facechain.consensus.base.errors import RULES
 from facechain.consensus.base.signing import Purpose
 from facechain.consensus.kinds import PERMISSIONS, Kind, Role, RoleAction, StageType
 from facechain.consensus.params import _RANGES, _WIDTHS, Params
-from facechain.media.pixels import image, picture
+from facechain.media.pixels import frames, image, limits, picture, samples
 
 PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text(encoding="utf-8")
 
@@ -137,6 +137,10 @@ def test_limits_and_tags_are_named() -> None:
         image.MAX_SIDE_PIXELS,
         image.MAX_PIXELS,
         image.MAX_CHUNKS,
+        limits.MAX_FRAMES,
+        limits.MAX_ANIMATION_PIXELS,
+        limits.MAX_JPEG_SCANS,
+        limits.MAX_GIF_BLOCKS,
         encoding.MAX_ITEMS_DEFAULT,
         encoding.MAX_DEPTH,
     ]
@@ -148,6 +152,7 @@ def test_limits_and_tags_are_named() -> None:
         block.BODY_TAG,
         params.GENESIS_TAG,
         image.PIXEL_HASH_TAG,
+        image.FRAMES_HASH_TAG,
         "facechain/latent/v1",
     )
     for tag in tags:
@@ -158,5 +163,7 @@ def test_limits_and_tags_are_named() -> None:
 
 def test_image_codes() -> None:
     codes = {row[0] for row in tables("Images")[0]}
-    source = "".join(Path(item.__file__).read_text(encoding="utf-8") for item in (image, picture))
+    source = "".join(
+        Path(item.__file__).read_text(encoding="utf-8") for item in (frames, limits, picture, samples)
+    )
     assert codes == {part.split('"', 1)[0] for part in source.split('"')[1::2] if part.startswith("image-")}
