@@ -15,6 +15,8 @@ MOVED: Final[dict[str, str]] = {
     "cli.certificate": "cli.marks.certificate",
     "cli.checkpoint": "cli.rights.checkpoint",
     "cli.cluster": "cli.production.cluster",
+    "cli.common.looked_at": "node.client.compliance.images",
+    "cli.common.measures": "node.client.compliance.measures",
     "cli.common.network_presets": "node.settings.network_presets",
     "cli.common.registrar": "node.registrar",
     "cli.compliance": "cli.marks.compliance",

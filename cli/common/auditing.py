@@ -65,35 +65,14 @@ def detect_each(
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
     """Return the pixel hashes of a batch or group when its id was audited as if it were an image's hash; else nothing."""
+    from ...node.client.auditing.batches import pixel_hashes
+    from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
 
     if found.image is not None:
         return ()
-    batches = Outbox.of(data_dir).parts_of(found.digest) or (found.digest,)
-    parts = [_pixel_hashes(batch, api=api, data_dir=data_dir) for batch in batches]
-    # Without one of its parts, a group must not count as verified.
-    return tuple(image for part in parts for image in part) if all(parts) else ()
-
-
-def _pixel_hashes(batch: bytes, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    from ...consensus.base.errors import DecodeError
-    from ...consensus.payloads import ImageBatch
-    from ...consensus.statement import Statement
-    from ...node.client.base.access import ask_node
-    from ...node.client.base.errors import NotFoundError
-
-    try:
-        content = ask_node(api, data_dir, lambda client: client.statement_bytes(batch))
-    except NotFoundError:
-        return ()
-    try:
-        statement = Statement.decode(content)
-        payload = statement.decode_payload()
-    except DecodeError:
-        return ()
-    if statement.id != batch or not isinstance(payload, ImageBatch):
-        return ()
-    return tuple(record.pixel_hash.hex() for record in payload.records)
+    hashes = ask_node(api, data_dir, lambda client: pixel_hashes(client, Outbox.of(data_dir), found.digest))
+    return tuple(digest.hex() for digest in hashes)
 
 
 def trusted_and_kept(trust_network: str | None, data_dir: DataDir) -> tuple[bytes | None, Keeper | None]:

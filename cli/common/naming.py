@@ -1,74 +1,24 @@
-"""Names that administrators give to keys: whether one may be proposed or approved.
-
-Owns the comparison with the names that others have. How a name is written into a proposal is for `consensus.audit.names`.
-"""
+"""The checks of keys' names (`node.client.submitting.naming`), at the node that a command's options name."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ..errors import CheckFailedError, UsageError
+from ...node.client.submitting.naming import check_proposed_name, named_note
 
 if TYPE_CHECKING:
-    from ...node.client.base.answers import Proposals, Roles
-    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
 def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str, data_dir: DataDir) -> str:
-    """Return the note of a proposal to grant a role to a key, and to give it a name.
+    """Return the note of a proposal that grants a role to a key and gives it a name."""
+    from ...node.client.base.access import ask_node
 
-    Raises:
-        UsageError: the name is not allowed, or looks like that of another key; or the role is no new one.
-    """
-    from ...consensus.audit.names import NAMED_ROLES, with_name
-    from ...consensus.base.errors import DecodeError
-    from ...consensus.kinds import Role
-
-    if Role[role.upper()] not in NAMED_ROLES:
-        raise UsageError("option --name", expected="a grant of the role producer or submitter", got=role)
-    try:
-        found = with_name(name, note)
-    except DecodeError as error:
-        raise UsageError("option --name", expected=error.expected, got=error.got) from error
-    roles, proposals = _ask(api, data_dir)
-    if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
-        raise UsageError("option --name", expected="a role that the key does not have yet", got=role)
-    if (other := _taken(name, subject, roles, proposals)) is not None:
-        raise UsageError(
-            "option --name", expected="a name that looks like no other", got=f"{name!r}, like {other!r}"
-        )
-    return found
+    return ask_node(api, data_dir, lambda client: named_note(client, name, note, role=role, subject=subject))
 
 
 def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
     """Raise CheckFailedError when a proposal gives a key a name that looks like another key's."""
-    roles, proposals = _ask(api, data_dir)
-    asked = next((item for item in proposals.entries if item.id == proposal), None)
-    if asked is None or asked.name is None:
-        return
-    if (other := _taken(asked.name, asked.subject, roles, None)) is not None:
-        raise CheckFailedError(
-            "proposal",
-            expected="a name that looks like no other",
-            got=f"{asked.name!r}, like {other!r}",
-            advice="approve one with another name",
-        )
-
-
-def _ask(api: str, data_dir: DataDir) -> tuple[Roles, Proposals]:
     from ...node.client.base.access import ask_node
 
-    async def ask(client: NodeApi) -> tuple[Roles, Proposals]:
-        return await client.roles(None), await client.proposals()
-
-    return ask_node(api, data_dir, ask)
-
-
-def _taken(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
-    """Return the name of another key that looks like this one; with proposals, also one that waits."""
-    from ...consensus.audit.names import alike
-
-    known = [(entry.key, entry.name) for entry in roles.entries]
-    known += [] if proposals is None else [(item.subject, item.name) for item in proposals.entries]
-    return alike(name, (other for key, other in known if other is not None and key != subject))
+    ask_node(api, data_dir, lambda client: check_proposed_name(client, proposal))

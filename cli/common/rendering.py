@@ -1,17 +1,14 @@
-"""A registered image rendered again, from the model, the seed and the index that its registration names.
+"""The options for rendering a registered image again, and the seed that it takes.
 
-Owns the comparison with the registered pixels. The seed of a public batch comes from a node, and must be the one to which
-the signed registration commits.
+The seed of a public batch comes from a node, and must be the one to which the signed registration commits.
 """
 
 from __future__ import annotations
 
-import itertools
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Final, NoReturn
 
 import click
 
@@ -24,7 +21,6 @@ from .watermarking import trustmark_models_option
 
 if TYPE_CHECKING:
     from ...consensus.audit.provenance import Story
-    from ...gan.faces.generation import Renderer
     from ...node.settings.data_dir import DataDir
 
 NOTHING: Final = "without it nothing can be rendered, and there is nothing to attest"
@@ -71,7 +67,6 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
         CommandError: the registration does not say how, or the model or the seed is not at hand.
     """
     from ...consensus.statement import ABSENT
-    from ...media.pixels.image import decode_image, pixel_hash
 
     header = story.header
     if story.model is None:
@@ -80,59 +75,35 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
         _missing("a registration that names its seed", "none")
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
 
-    from ...gan.faces.generation import encode_png
-    from ...media.watermark_code import watermark_code
+    from ...gan.faces.reproduction import OtherModelError, reproduces
 
-    index = story.record.generator_index
-    code = watermark_code(seed, index)
-    for first_way in (False, True):
-        renderer = _renderer(story.model.stage.artifact, seed, header.micro_batch, means, first_way=first_way)
-        ((_, pixels),) = renderer.render([index])
-        for image in itertools.chain([pixels], _watermarked(pixels, code, means.trustmark_models)):
-            if pixel_hash(decode_image(encode_png(image))) == story.record.pixel_hash:
-                return True
-    return False
-
-
-def _watermarked(image: Any, code: bytes, models: Path | None) -> Iterator[Any]:
-    """Yield an image with a watermark of each kind that it can carry and that can be set here."""
-    from ...media.errors import MarkError
-    from ...media.marks.trustmark import LEAST_SIDE
-    from ...media.marks.watermarking import embed_in
-
-    with suppress(MarkError):
-        yield embed_in(image, code)
-    trustmarks = TrustMarkReader(models, say).open() if min(image.shape[:2]) >= LEAST_SIDE else None
-    if trustmarks is not None:
-        with suppress(MarkError):
-            yield embed_in(image, code, trustmarks)
-
-
-def _renderer(model: bytes, seed: bytes, micro_batch: int, means: Means, *, first_way: bool) -> Renderer:
-    from ...gan.device import open_device
-    from ...gan.faces.embedded import earlier_generator, open_generator
-    from ...gan.faces.generation import Renderer
-
-    loaded = earlier_generator(model) if means.checkpoint is None else None
-    if loaded is None:
-        loaded, _ = open_generator(means.checkpoint)
-    if loaded.digest != model:
-        source = "the embedded generator" if means.checkpoint is None else str(means.checkpoint)
-        raise UsageError(
-            "option --checkpoint",
-            expected=f"the registered model, SHA-256 {model.hex()}",
-            got=f"{source}, SHA-256 {loaded.digest.hex()}",
-            advice=NOTHING,
+    try:
+        return reproduces(
+            story.record.pixel_hash,
+            model=story.model.stage.artifact,
+            seed=seed,
+            index=story.record.generator_index,
+            micro_batch=header.micro_batch,
+            checkpoint=means.checkpoint,
+            device=means.device,
+            trustmarks=TrustMarkReader(means.trustmark_models, say),
         )
-    device = open_device(means.device, bf16=False)
-    return Renderer(loaded, seed=seed, device=device, micro_batch=micro_batch, first_way=first_way)
+    except OtherModelError as error:
+        raise UsageError(
+            "option --checkpoint", expected=error.expected, got=error.got, advice=NOTHING
+        ) from error
 
 
 def _seed(story: Story, given: str | None, *, api: str, data_dir: DataDir) -> bytes:
     from ...consensus.statement import seed_commitment
+    from ...node.client.auditing.batches import published_seed
+    from ...node.client.base.access import ask_node
 
     if given is None:
-        seed = _published_seed(story.batch, api=api, data_dir=data_dir) if story.header.public else None
+        is_public = story.header.public
+        seed = (
+            ask_node(api, data_dir, lambda client: published_seed(client, story.batch)) if is_public else None
+        )
     else:
         from ...gan.model.latents import parse_seed
 
@@ -141,16 +112,6 @@ def _seed(story: Story, given: str | None, *, api: str, data_dir: DataDir) -> by
         got = "none, the batch does not publish it" if seed is None else "another one"
         raise UsageError("option --seed", expected="the seed of the batch", got=got, advice=NOTHING)
     return seed
-
-
-def _published_seed(batch: bytes, *, api: str, data_dir: DataDir) -> bytes | None:
-    from ...consensus.payloads import ImageBatch
-    from ...consensus.statement import Statement
-    from ...node.client.base.access import ask_node
-
-    content = ask_node(api, data_dir, lambda client: client.statement_bytes(batch))
-    payload = Statement.decode(content).decode_payload()
-    return payload.seed if isinstance(payload, ImageBatch) else None
 
 
 def _missing(expected: str, got: str) -> NoReturn:

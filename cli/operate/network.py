@@ -138,20 +138,26 @@ def init(
     The key of --reserve-producer can begin again when no other producer is left. Keep it, with its passphrase, where
     nobody can steal it.
     """
-    from ...node.settings.genesis_file import write_document
+    from ...consensus.base.errors import DecodeError
+    from ...node.settings.genesis_file import draft_genesis, write_document
     from ...node.settings.network_presets import DEFAULT_VERSION
 
     _check_named(producers, out, dry_run=dry_run)
     version = protocol or DEFAULT_VERSION
-    document = _draft(
-        name=name,
-        administrators=_keys(data_dir, "--admin", admins),
-        producers=_keys(data_dir, "--producer", (*producers, *([reserve] if reserve else ()))),
-        submitters=_keys(data_dir, "--submitter", submitters),
-        params=_params(preset, params, administrators=len(admins), producers=len(producers), version=version),
-        version=version,
-        time_ms=time.time_ns() // 1_000_000 if time_ms is None else time_ms,
-    )
+    try:
+        document = draft_genesis(
+            name=name,
+            administrators=_keys(data_dir, "--admin", admins),
+            producers=_keys(data_dir, "--producer", (*producers, *([reserve] if reserve else ()))),
+            submitters=_keys(data_dir, "--submitter", submitters),
+            params=_params(
+                preset, params, administrators=len(admins), producers=len(producers), version=version
+            ),
+            version=version,
+            time_ms=time.time_ns() // 1_000_000 if time_ms is None else time_ms,
+        )
+    except DecodeError as error:
+        raise UsageError(error.what, expected=error.expected, got=error.got) from error
     if dry_run or out is None:
         click.echo(document.encode(), nl=False)
         return
@@ -274,37 +280,6 @@ def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, 
     if len(set(keys)) != len(keys):
         raise UsageError(f"option {option}", expected="each key once", got="one key twice")
     return keys
-
-
-def _draft(
-    *,
-    name: str,
-    administrators: tuple[bytes, ...],
-    producers: tuple[bytes, ...],
-    submitters: tuple[bytes, ...],
-    params: Params,
-    version: int,
-    time_ms: int,
-) -> GenesisDocument:
-    from ...consensus.base.errors import DecodeError
-    from ...consensus.kinds import Role
-    from ...consensus.params import Genesis, Grant
-    from ...node.settings.genesis_file import GenesisDocument, check_unsigned
-
-    roles = ((Role.PRODUCER, producers), (Role.SUBMITTER, submitters))
-    genesis = Genesis(
-        name=name,
-        params=params,
-        time_ms=time_ms,
-        administrators=administrators,
-        grants=tuple(Grant(role=role, subject=subject) for role, keys in roles for subject in keys),
-        version=version,
-    )
-    try:
-        check_unsigned(genesis)
-        return GenesisDocument.decode(GenesisDocument(genesis=genesis).encode())
-    except DecodeError as error:
-        raise UsageError(error.what, expected=error.expected, got=error.got) from error
 
 
 def _report(document: GenesisDocument, *, as_json: bool) -> None:

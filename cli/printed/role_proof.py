@@ -1,15 +1,13 @@
-"""What a role proof says about one height, as JSON and as lines for people.
-
-Owns the verdict and its words.
-"""
+"""What a role proof says about one height, as JSON and as lines for people."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, fields
+from typing import TYPE_CHECKING, Any, Self
 
+from ...node.client.auditing.role_proof import JudgedRole, judge_role
 from ..common.output import facts
-from ..errors import CheckFailedError, ExitCode
+from ..errors import ExitCode
 
 if TYPE_CHECKING:
     from ...consensus.audit.light import LightClient
@@ -18,16 +16,13 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RoleAnswer:
-    """What a role file says about one height."""
+class RoleAnswer(JudgedRole):
+    """What a role file says about one height, ready to print."""
 
-    file: RoleFile
-    verdict: RoleVerdict
-    height: int
-    held: bool
-    network_trusted: bool
-    vouched: bool = True
-    """Something of one's own vouches for the block that the proof stands on, or its word is taken."""
+    @classmethod
+    def of(cls, judged: JudgedRole) -> Self:
+        """Return the printable form of a judgement."""
+        return cls(**{field.name: getattr(judged, field.name) for field in fields(judged)})
 
     @property
     def exit_code(self) -> ExitCode:
@@ -105,32 +100,7 @@ def judge(
     headers: HeaderChain | LightClient | None,
     must_vouch: bool = False,
 ) -> RoleAnswer:
-    """Check a role file and ask it about a height (default: its own block's).
-
-    With `must_vouch`, headers have to reach its block; otherwise its word is taken where there are none.
-
-    Raises:
-        CheckFailedError: it does not hold, or does not reach the height.
-    """
-    from ...consensus.audit.light import LightClient
-    from ...consensus.audit.proof_files import verify_role_file
-    from ...consensus.base.errors import ConsensusError
-
-    anchor = file.proof.anchor
-    asked = anchor.height if height is None else height
-    client = headers if headers is None or isinstance(headers, LightClient) else headers.client
-    if must_vouch and client is not None and client.at(anchor.height) is None:
-        client = None
-    try:
-        verdict = verify_role_file(file, network_id=trusted, headers=client)
-        held = file.proof.held_at(asked)
-    except ConsensusError as error:
-        raise CheckFailedError(f"role proof: {error.message}") from error
-    return RoleAnswer(
-        file=file,
-        verdict=verdict,
-        height=asked,
-        held=held,
-        network_trusted=trusted is not None,
-        vouched=client is not None or not must_vouch,
+    """Return what `judge_role` finds, ready to print."""
+    return RoleAnswer.of(
+        judge_role(file, height=height, trusted=trusted, headers=headers, must_vouch=must_vouch)
     )

@@ -3,33 +3,20 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.auditing.audit import Result
 from ..common.auditing import run_audit
 from ..common.keyring import Passphrases
 from ..common.options import LongNameOption, examples, signing_options
 from ..common.rendering import render_again, rendering_options
 from ..common.statements import say_and_report
-from ..errors import CheckFailedError, NotFoundError, UsageError
+from ..errors import CheckFailedError
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Story
-    from ...node.client.auditing.audit import Audit
     from ...node.settings.data_dir import DataDir
     from ..common.rendering import Means
-
-_MISSING: Final = {
-    Result.NOT_FOUND: (NotFoundError, "an image that is not registered"),
-    Result.CANNOT_TELL: (CheckFailedError, "one that the node cannot tell about; ask another node"),
-    Result.ALTERED: (CheckFailedError, "an altered copy of a registered image"),
-    Result.FAILED: (CheckFailedError, "a registration whose evidence does not hold"),
-    Result.WITHDRAWN: (CheckFailedError, "one that was withdrawn"),
-    Result.DISPUTED: (CheckFailedError, "one that a disputed key signed"),
-    Result.UNVOUCHED: (CheckFailedError, "one on a chain that nothing of yours vouches for"),
-}
 
 
 @click.command(
@@ -69,18 +56,11 @@ def attest(
     Without the model there is nothing to attest. With the key that registered the batch it proves nothing, and audits say
     so.
     """
-    from ...consensus.base.errors import DecodeError
     from ...consensus.kinds import Kind
-    from ...consensus.payloads import Attestation
+    from ...node.client.auditing.attestation import draft_attestation
 
-    story = _story(run_audit(str(image), trust_network=None, api=api, data_dir=data_dir), claim)
-    payload = Attestation(
-        batch=story.batch, record=story.record_index, pixel_hash=story.record.pixel_hash, note=note
-    )
-    try:
-        Attestation.decode(payload.encode())
-    except DecodeError as error:
-        raise UsageError("option --note", expected=error.expected, got=error.got) from error
+    found = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)
+    story, payload = draft_attestation(found, claim=claim, note=note)
     if not render_again(story, means, api=api, data_dir=data_dir):
         raise CheckFailedError(
             "image rendered again",
@@ -98,16 +78,3 @@ def attest(
         api=api,
         **sending,
     )
-
-
-def _story(found: Audit, number: int) -> Story:
-    """Return what claim `number` verifiably says; a CommandError when there is nothing to attest."""
-    if found.result is not Result.VERIFIED:
-        kind, got = _MISSING[found.result]
-        raise kind("image", expected="the pixels of a registered image", got=got)
-    if number >= len(found.claims):
-        raise UsageError("option --claim", expected=f"0 to {len(found.claims) - 1}", got=str(number))
-    story = found.claims[number].story
-    if story is None:
-        raise CheckFailedError(f"claim {number}", expected="evidence that holds", got="a layer that fails")
-    return story

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from ...node.client.auditing.header_chain import HeaderChain, check_network
+from ...node.client.auditing.header_chain import HeaderChain, sync_headers
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
 from ..common.output import emit, facts, say
 from ..common.trusted_network import trusted_network
@@ -55,27 +53,20 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     The node is not believed: a header that does not hold is refused (exit code 2), and of two chains the one with more
     work stays.
     """
-    from ...node.client.submitting.outbox import write_durably
+    from ...node.client.base.access import ask_node
 
     trusted = trusted_network(network, data_dir)
-    chain = asyncio.run(_follow(out, trusted, api, data_dir))
-    write_durably(out, chain.encode())
+    chain = ask_node(
+        api,
+        data_dir,
+        lambda node: sync_headers(
+            node, out, trusted=trusted, progress=lambda height: say(f"height {height}")
+        ),
+    )
     content = chain_json(chain)
     emit(content, as_json=as_json, lines=facts(content.items()))
     if trusted is None:
         say(f"network {content['network']} by the node's own word: name it with --network")
-
-
-async def _follow(out: Path, trusted: bytes | None, api: str, data_dir: DataDir) -> HeaderChain:
-    from ...node.client.base.access import api_token
-    from ...node.client.base.api import NodeApi
-
-    now_ms = time.time_ns() // 1_000_000
-    async with NodeApi(api, token=api_token(data_dir)) as node:
-        chain = HeaderChain.read(out, now_ms=now_ms) if out.exists() else HeaderChain(await node.genesis())
-        check_network(chain, trusted, str(out) if out.exists() else api)
-        await chain.follow(node, now_ms=now_ms, progress=lambda height: say(f"height {height}"))
-    return chain
 
 
 def chain_json(chain: HeaderChain) -> dict[str, Any]:

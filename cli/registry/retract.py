@@ -11,10 +11,8 @@ from ..common.hexadecimal import read_hash
 from ..common.keyring import Passphrases
 from ..common.options import LongNameOption, examples, signing_options
 from ..common.statements import say_and_report
-from ..errors import RefusedError, UsageError
 
 if TYPE_CHECKING:
-    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
@@ -51,31 +49,15 @@ def retract(
     Nothing disappears: whoever audits an image of it is told that it was withdrawn, and why. Its author or an
     administrator can do it. `facechain audit` prints batch and number of an image.
     """
-    from ...consensus.base.errors import DecodeError
     from ...consensus.kinds import Kind
-    from ...consensus.payloads import Retract
     from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.retraction import draft_retraction
 
-    payload = Retract(target=read_hash("TARGET", target), record=record, reason=reason)
-    try:
-        payload = Retract.decode(payload.encode())
-    except DecodeError as error:
-        raise UsageError("option --reason", expected=error.expected, got=error.got) from error
-    if parts := Outbox.of(data_dir).parts_of(payload.target):
-        advice = f"retract each of its parts: {', '.join(part.hex() for part in parts)}"
-        raise UsageError("TARGET", expected="a batch or stage", got="a group", advice=advice)
-
-    async def find(client: NodeApi) -> None:
-        found = await client.statement(payload.target)
-        if found.height is None:
-            raise RefusedError("target", expected="a statement in a block", got=found.receipt.value)
-        # The rules do not check whether the record is there, and a retraction of none would help nobody.
-        if record is not None and record >= (count := await client.record_count(payload.target)):
-            expected = f"0 to {count - 1}" if count else "none: the target is no batch"
-            raise UsageError("option --record", expected=expected, got=str(record))
-
-    ask_node(api, data_dir, find)
+    wanted, outbox = read_hash("TARGET", target), Outbox.of(data_dir)
+    payload = ask_node(
+        api, data_dir, lambda client: draft_retraction(client, outbox, wanted, record=record, reason=reason)
+    )
     say_and_report(
         "retraction",
         Kind.RETRACT,

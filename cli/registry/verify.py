@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from ...node.client.auditing.audit import Result, audit_proof
-from ...node.client.auditing.trust_store import Keeper
+from ...node.client.auditing.audit import Audit, Result
+from ...node.client.auditing.trust_store import trust_store
 from ..common.options import LongNameOption, data_dir_option, examples, json_option
 from ..common.output import emit
 from ..common.trusted_network import trusted_network
@@ -18,7 +17,6 @@ from ..printed.absence import absence_json, absence_lines
 from ..printed.audit import audit_lines, claim_json, judgement_json
 
 if TYPE_CHECKING:
-    from ...node.client.auditing.header_chain import HeaderChain
     from ...node.settings.data_dir import DataDir
 
 
@@ -74,84 +72,27 @@ def verify(
     (the key had the role), 1 proven not to be registered (the key had not the role), 2 the proof does not hold, 3
     usage, 7 withdrawn or disputed, 8 nothing of yours vouches for the chain.
     """
-    from ...consensus.base.errors import DecodeError
+    from ...node.client.auditing.proofs import verify_proof
+    from ...node.client.auditing.role_proof import verify_role_proof
+    from ..printed.role_proof import RoleAnswer
 
     trusted = trusted_network(network, data_dir)
-    chain = None if headers is None else _headers(headers, trusted)
-    try:
-        keeper = None if trusted is None else Keeper(data_dir.audits, trusted)
-        if proof is None:
-            return _verify_role(image, height, trusted, chain, keeper, as_json=as_json)
-        if height is not None:
-            raise UsageError("option --height", expected="a role proof", got="the proof of an image")
-        return _verify_image(image, proof, trusted, chain, keeper, as_json=as_json)
-    except DecodeError as error:
-        raise UsageError(f"{proof or image}: {error.what}", expected=error.expected, got=error.got) from error
-
-
-def _headers(path: Path, trusted: bytes | None) -> HeaderChain:
-    from ...node.client.auditing.header_chain import HeaderChain, check_network
-
-    chain = HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000)
-    check_network(chain, trusted, str(path))
-    return chain
-
-
-def _verify_role(
-    path: Path,
-    height: int | None,
-    trusted: bytes | None,
-    chain: HeaderChain | None,
-    keeper: Keeper | None,
-    *,
-    as_json: bool,
-) -> int:
-    from ...consensus.params import Genesis
-    from ...node.client.auditing.role_proof import read_role_file
-    from ..printed.role_proof import judge
-
-    file = read_role_file(path)
-    if file is None:
-        raise UsageError(
-            str(path), expected="a role proof, or an image and its proof", got="something else alone"
+    if proof is None:
+        keeper = trust_store(trusted, data_dir)
+        answer = RoleAnswer.of(
+            verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=keeper)
         )
-    kept = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
-    answer = judge(file, height=height, trusted=trusted, headers=chain or kept, must_vouch=True)
-    emit(answer.json(), as_json=as_json, lines=answer.lines())
-    return answer.exit_code
-
-
-def _verify_image(
-    image: Path,
-    proof: Path,
-    trusted: bytes | None,
-    chain: HeaderChain | None,
-    keeper: Keeper | None,
-    *,
-    as_json: bool,
-) -> int:
-    from ...consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
-    from ...node.client.auditing.absence import judge_absence_file
-    from ...node.client.auditing.audited_image import open_image
-
-    own = open_image(image)
-    with proof.open("rb") as file:
-        data = file.read(MAX_FILE_BYTES + 1)
-    if is_absence_file(data):
-        absent = judge_absence_file(
-            data,
-            own.pixel_hash,
-            trusted=trusted,
-            headers=None if chain is None else chain.client,
-            keeper=keeper,
-        )
-        content = {**absence_json(absent), "network_trusted": trusted is not None}
-        emit(content, as_json=as_json, lines=absence_lines(absent))
-        return Result(absent.result.value).exit_code
-    found = audit_proof(
-        own, data, trusted=trusted, headers=None if chain is None else chain.client, keeper=keeper
-    )
-    (claim,) = found.claims
-    content = {**judgement_json(found), "network_trusted": found.network_trusted, **claim_json(claim)}
-    emit(content, as_json=as_json, lines=audit_lines(found, trust_option="--network"))
-    return found.result.exit_code
+        emit(answer.json(), as_json=as_json, lines=answer.lines())
+        return answer.exit_code
+    if height is not None:
+        raise UsageError("option --height", expected="a role proof", got="the proof of an image")
+    named = None if trusted is None else trusted.hex()
+    found = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
+    if isinstance(found, Audit):
+        (claim,) = found.claims
+        content = {**judgement_json(found), "network_trusted": found.network_trusted, **claim_json(claim)}
+        lines = audit_lines(found, trust_option="--network")
+    else:
+        content, lines = {**absence_json(found), "network_trusted": trusted is not None}, absence_lines(found)
+    emit(content, as_json=as_json, lines=lines)
+    return Result(found.result.value).exit_code

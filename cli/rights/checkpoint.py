@@ -27,8 +27,6 @@ from ..common.statements import receipt_json, receipt_lines
 from ..errors import NotFoundError, UsageError
 
 if TYPE_CHECKING:
-    from ...node.client.base.answers import StatementStatus
-    from ...node.client.base.api import NodeApi
     from ...node.client.base.checkpoints import Checkpoints, EndorsedBlock
     from ...node.client.submitting.authoring import Author
     from ...node.client.witnessing.witness import Report
@@ -67,23 +65,16 @@ def create(
     never vouches for two chains; what it said is kept in the data directory.
     """
     from ...node.client.base.access import ask_node
-    from ...node.client.witnessing.vouching import Voucher
+    from ...node.client.witnessing.vouching import create_checkpoint
 
     author = _author(data_dir, key, passphrase_file)
-
-    async def vouch(client: NodeApi) -> tuple[int, StatementStatus]:
-        node = await author.greet(client)
-        tip = node.height
-        wanted = tip - MARGIN_BLOCKS if height is None else height
-        if not 0 <= wanted <= tip:
-            expected = f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}"
-            raise UsageError("height", expected=expected, got=str(tip if height is None else height))
-        status = await Voucher.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
-        if wait:
-            status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout)
-        return wanted, status
-
-    found, status = ask_node(api, data_dir, vouch)
+    found, status = ask_node(
+        api,
+        data_dir,
+        lambda client: create_checkpoint(
+            client, author, data_dir, height=height, wait=wait, timeout_seconds=timeout
+        ),
+    )
     lines = receipt_lines(f"checkpoint of block {found}", status)
     emit(receipt_json(status), as_json=as_json, lines=lines)
 
@@ -174,7 +165,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     from ...node.client.base.access import ask_node
 
     board = ask_node(api, data_dir, lambda client: client.checkpoints())
-    found, rows = board.in_force, _lacking(board)
+    found, rows = board.in_force, board.lacking()
     content = {
         "height": None if found is None else found.height,
         "hash": None if found is None else found.hash.hex(),
@@ -191,12 +182,6 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         emit(content, as_json=as_json, lines=lines)
     if found is None:
         raise NotFoundError("checkpoint", expected="one with enough approvals", got="none yet")
-
-
-def _lacking(board: Checkpoints) -> list[tuple[EndorsedBlock, list[bytes]]]:
-    """Return the blocks that some administrators vouched for and others did not, with these, highest first."""
-    found = [(block, sorted(board.administrators - block.approvals)) for block in board.blocks.values()]
-    return [(block, keys) for block, keys in found if keys]
 
 
 def _row(board: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:

@@ -21,11 +21,12 @@ from ..common.options import (
 )
 from ..common.output import emit, facts, say
 from ..common.statements import say_and_report
-from ..errors import CheckFailedError, NotFoundError, UsageError
+from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...consensus.payloads import ViewGrant
     from ...node.client.base.api import NodeApi
+    from ...node.client.viewing import Opener
     from ...node.settings.data_dir import DataDir
 
 OUT = click.option(
@@ -123,35 +124,29 @@ def grant(
     longer take the grant.
     """
     from ...consensus.kinds import Kind
-    from ...consensus.payloads import ViewGrant
     from ...node.client.base.access import ask_node
-    from ...node.client.viewing import authors_key
-    from ...node.keys import view_keys
+    from ...node.client.viewing import draft_grant
 
     batch_id, viewer_key = read_hash("BATCH", batch), public_key(data_dir, viewer)
     passphrases = Passphrases(file=passphrase_file)
     given = None if content_key is None else _content_key(content_key)
     author = open_key(data_dir, key, passphrases)
-
-    async def find(client: NodeApi) -> tuple[bytes, bytes, bytes]:
-        found = await client.encryption_key(viewer_key)
-        if found is None:
-            raise NotFoundError(
-                f"viewer {viewer_key.hex()}", expected="a key with role viewer", got="one without it"
-            )
-        network_id = known_network(data_dir) or (await client.status()).network_id
-        return network_id, found, given or await authors_key(client, batch_id, author, network_id)
-
-    network_id, encryption_key, secret = ask_node(api, data_dir, find)
-    about = view_keys.Grant(network_id=network_id, batch=batch_id, viewer=viewer_key)
-    try:
-        wrapped = view_keys.wrap(secret, encryption_key, about)
-    except ValueError as error:
-        raise CheckFailedError("encryption key", expected="an X25519 key", got=str(error)) from error
+    payload = ask_node(
+        api,
+        data_dir,
+        lambda client: draft_grant(
+            client,
+            batch_id,
+            viewer_key,
+            key=given or author,
+            until_height=until_height,
+            trusted=known_network(data_dir),
+        ),
+    )
     say_and_report(
         "view grant",
         Kind.VIEW_GRANT,
-        ViewGrant(batch=batch_id, viewer=viewer_key, wrapped_key=wrapped, until_height=until_height),
+        payload,
         key=key,
         author=author,
         passphrases=passphrases,
@@ -262,7 +257,7 @@ def show(
     the chain.
     """
     from ...node.client.base.access import ask_node
-    from ..common.opened_images import Opener, fetch_images
+    from ..common.opened_images import fetch_images
 
     if [view_key, content_key, key].count(None) != 2:
         got = "none" if {view_key, content_key, key} == {None} else "more than one"

@@ -4,6 +4,8 @@ Owns what other people's programs, and the commands, need of a node; nothing in 
 
     asynchronous, synchronous   the clients, in terms of tasks
     detecting                   whether an image is marked or registered as AI-generated
+    compliance                  the report on the Code of Practice
+    viewing                     the images of private batches
     witnessing                  votes for checkpoints
     auditing                    what a node says, verified here
     submitting                  the outbox, delivery and the upload of images
@@ -18,8 +20,11 @@ if TYPE_CHECKING:
     from .asynchronous import AsyncNodeClient as AsyncNodeClient
     from .auditing.audit import Audit as Audit
     from .auditing.many import Audited as Audited
+    from .auditing.proofs import Proof as Proof
+    from .auditing.proofs import verify_proof as verify_proof
     from .base.answers import NodeStatus as NodeStatus
     from .base.answers import Receipt as Receipt
+    from .base.answers import StatementStatus as StatementStatus
     from .base.api import NodeApi as NodeApi
     from .base.errors import CheckFailedError as CheckFailedError
     from .base.errors import ClientError as ClientError
@@ -33,10 +38,13 @@ if TYPE_CHECKING:
     from .base.http import NodeBusy as NodeBusy
     from .base.http import NodeRefused as NodeRefused
     from .base.images import Registration as Registration
+    from .compliance.report import Compliance as Compliance
     from .detecting import Detected as Detected
     from .keys import read_key as read_key
+    from .keys import read_view_key as read_view_key
     from .submitting.submission import SubmissionReceipt as SubmissionReceipt
     from .synchronous import NodeClient as NodeClient
+    from .viewing import SavedImages as SavedImages
 
 _PLACES = {
     "AsyncNodeClient": "asynchronous",
@@ -44,6 +52,7 @@ _PLACES = {
     "Audited": "auditing.many",
     "CheckFailedError": "base.errors",
     "ClientError": "base.errors",
+    "Compliance": "compliance.report",
     "Detected": "detecting",
     "Event": "base.events",
     "NodeApi": "base.api",
@@ -52,15 +61,20 @@ _PLACES = {
     "NodeRefused": "base.http",
     "NodeStatus": "base.answers",
     "NotFoundError": "base.errors",
+    "Proof": "auditing.proofs",
     "Receipt": "base.answers",
     "ReceiptEvent": "base.events",
     "RefusedError": "base.errors",
     "Registration": "base.images",
+    "SavedImages": "viewing",
+    "StatementStatus": "base.answers",
     "SubmissionReceipt": "submitting.submission",
     "TipEvent": "base.events",
     "UnreachableError": "base.errors",
     "UsageError": "base.errors",
     "read_key": "keys",
+    "read_view_key": "keys",
+    "verify_proof": "auditing.proofs",
 }
 """Modules of the names above. One is loaded when it is asked for: every command loads this package, few need all of it."""
 

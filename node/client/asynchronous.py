@@ -17,31 +17,35 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from ..settings.data_dir import DataDir
 from .auditing.asked import each_asked, read_digest
-from .auditing.audit import audit_hash, audit_image
+from .auditing.audit import Audit, audit_hash, audit_image
 from .auditing.audited_image import AuditedImage, open_image, read_image, read_image_file
 from .auditing.many import audit_each
-from .auditing.trust_store import Keeper, trusted_network
+from .auditing.trust_store import Keeper, read_network
 from .base.access import api_token
 from .base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
 from .base.api import NodeApi
-from .base.errors import CheckFailedError, UsageError
+from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.threads import in_thread
+from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, detect_images
+from .submitting.authoring import Author
 from .submitting.outbox import Outbox
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
-    from .auditing.audit import Audit
     from .auditing.many import Audited
-    from .base.answers import NodeStatus
+    from .auditing.proofs import Proof
+    from .base.answers import NodeStatus, StatementStatus
     from .base.events import Event
     from .base.images import Registration
     from .batch.folder import BatchFolder
+    from .compliance.report import Compliance
     from .submitting.delivery import Progress
     from .submitting.submission import SubmissionReceipt
+    from .viewing import Opener, SavedImages
 
 PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
@@ -49,6 +53,9 @@ WAIT_SECONDS: Final = 300.0
 Image: TypeAlias = Path | bytes | str
 """An image file, the bytes of one, or the pixel hash or file hash of one in hex. Text is never taken for a path: in a web
 service it may come from a stranger."""
+
+Id: TypeAlias = bytes | str
+"""The id of a statement, a hash or a public key: 32 bytes, or 64 hex digits."""
 
 Images: TypeAlias = Path | Sequence[Path | bytes]
 """A folder or zip archive of images, or a list of image files and of the bytes of such."""
@@ -90,7 +97,7 @@ class AsyncNodeClient:
 
     async def __aenter__(self) -> Self:
         token = api_token(self._data_dir) if self._token is None else self._token
-        self._trusted = await in_thread(_network_id, self._network, self._data_dir)
+        self._trusted = await in_thread(read_network, self._network, self._data_dir)
         api = NodeApi(self.address, token=token, patience_seconds=self._patience_seconds)
         self._api = await self._open.enter_async_context(api)
         return self
@@ -154,6 +161,48 @@ class AsyncNodeClient:
         given = [images] if isinstance(images, Path) else images
         return detect_images(
             self.api, given, roots=roots, trustmarks=trustmarks, trusted=self._trusted, keeper=self._keeper()
+        )
+
+    async def proof(self, image: Image | Audit) -> Proof:
+        """Return the file that proves an audit's answer to others: that the image is registered, or that it is not.
+
+        Raises:
+            NotFoundError: the answer has no proof; the message says why.
+        """
+        from .auditing.proofs import fetch_proof
+
+        found = image if isinstance(image, Audit) else await self.audit(image)
+        return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._keeper())
+
+    async def compliance(
+        self,
+        batch: Id,
+        *,
+        images: Path | None = None,
+        sample: int = SAMPLE_IMAGES,
+        roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
+    ) -> Compliance:
+        """Report which measures of the EU's Code of Practice a registered batch meets. Needs the extra `c2pa`.
+
+        Args:
+            batch: its id.
+            images: a folder or zip archive with its images; else those that the node holds.
+            sample: how many images to examine, spread evenly over the batch.
+            roots: certificates, in PEM, of the authorities whose signers you trust.
+            trustmarks: reads TrustMarks; else one that uses the models of Adobe's package, if they are installed.
+        """
+        from .compliance.report import check_compliance
+
+        return await check_compliance(
+            self.api,
+            _read_id(batch),
+            images=images,
+            sample=sample,
+            roots=roots,
+            trustmarks=trustmarks,
+            trusted=self._trusted,
+            keeper=self._keeper(),
         )
 
     def _keeper(self) -> Keeper | None:
@@ -253,12 +302,74 @@ class AsyncNodeClient:
             )
         return replace(receipt, parts=tuple(parts))
 
+    async def retract(
+        self,
+        target: Id,
+        *,
+        key: LedgerKey,
+        reason: str,
+        record: int | None = None,
+        wait: int = 0,
+        timeout_seconds: float = WAIT_SECONDS,
+    ) -> StatementStatus:
+        """Withdraw a batch or stage, or image number `record` of a batch. `key` is its author's or an administrator's."""
+        from ...consensus.kinds import Kind
+        from .submitting.retraction import draft_retraction
+
+        payload = await draft_retraction(
+            self.api, self._outbox(), _read_id(target), record=record, reason=reason
+        )
+        author = Author(key=key, network_id=self._trusted)
+        return await author.say(self.api, Kind.RETRACT, payload, wait=wait, timeout=timeout_seconds)
+
+    async def grant_view(
+        self,
+        batch: Id,
+        viewer: Id,
+        *,
+        key: LedgerKey,
+        until_height: int | None = None,
+        wait: int = 0,
+        timeout_seconds: float = WAIT_SECONDS,
+    ) -> StatementStatus:
+        """Let a viewer, named by their public ledger key, open a batch that `key` submitted with `encrypt`."""
+        from ...consensus.kinds import Kind
+        from .viewing import draft_grant
+
+        payload = await draft_grant(
+            self.api,
+            _read_id(batch),
+            _read_id(viewer),
+            key=key,
+            until_height=until_height,
+            trusted=self._trusted,
+        )
+        author = Author(key=key, network_id=self._trusted)
+        return await author.say(self.api, Kind.VIEW_GRANT, payload, wait=wait, timeout=timeout_seconds)
+
+    async def save_images(self, subject: Id | Path, folder: Path, *, key: Opener) -> SavedImages:
+        """Decrypt a private batch into a folder, and check each image against its record on the chain.
+
+        Args:
+            subject: the batch's id; or the hash or file of one of its images, to save that one alone.
+            folder: where the images go. Files that are there are not changed.
+            key: a viewer's key (`read_view_key`), the author's ledger key, or the content key.
+        """
+        from .viewing import save_images
+
+        wanted = subject if isinstance(subject, Path) else _read_id(subject)
+        return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
+
     def events(self, *, statement: bytes | None = None) -> AsyncGenerator[Event, None]:
         """Yield what happens at the node, without an end; with `statement`, of receipts only those of that one.
 
         A connection that breaks is made again. What happened in between is not told, except the present tip.
         """
         return follow(self.api, statement=statement, patience_seconds=self._patience_seconds)
+
+
+def _read_id(given: Id) -> bytes:
+    return read_digest(given if isinstance(given, str) else given.hex())
 
 
 def _read(image: Path | bytes) -> AuditedImage:
@@ -274,13 +385,3 @@ def _read_batch(images: Images, on_progress: Progress, skip_damaged: bool) -> Ba
     if isinstance(images, Path):
         return read_batch(images, on_progress=tell, skip_damaged=skip_damaged)
     return read_images(images, on_progress=tell)
-
-
-def _network_id(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
-    """Return the network that counts, None when nothing names one."""
-    from ...consensus.base.errors import DecodeError
-
-    try:
-        return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)
-    except DecodeError as error:
-        raise UsageError(error.what, expected=error.expected, got=error.got) from error

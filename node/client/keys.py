@@ -1,14 +1,19 @@
-"""The key that a program signs with, from a file that `facechain key` made."""
+"""The keys that a program signs and decrypts with, from the files that the commands made."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from .base.errors import NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
     from ...consensus.base.signing import LedgerKey
+
+_Key = TypeVar("_Key")
 
 
 def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
@@ -20,7 +25,24 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
         RefusedError: another passphrase, a node's key, or a file that others may read.
     """
     from ...consensus.base.signing import LedgerKey
-    from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError, read_key_file
+    from ..keys.keystore import read_key_file
+
+    return _opened(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
+
+
+def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:
+    """Open a viewer's key, as `facechain view key` wrote it. The errors are those of `read_key`."""
+    from ..keys import view_keys
+
+    try:
+        return _opened(lambda ask: view_keys.read_view_key(path, ask), passphrase)
+    except FileNotFoundError as error:
+        raise NotFoundError(str(path), expected="the file of a view key", got="no such file") from error
+
+
+def _opened(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
+    """Run a reader of key files with a passphrase, and turn its errors into those of the client."""
+    from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
     from ..keys.private_files import TooOpen
 
     def given(name: str) -> bytes:
@@ -29,7 +51,7 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
         return passphrase.encode()
 
     try:
-        return read_key_file(path, LedgerKey, given)
+        return read(given)
     except TooOpen as error:
         raise RefusedError(error.diagnostics()) from error
     except KeystoreError as error:

@@ -9,8 +9,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from .asynchronous import PATIENCE_SECONDS, WAIT_SECONDS, AsyncNodeClient, Image, Images
+from .asynchronous import PATIENCE_SECONDS, WAIT_SECONDS, AsyncNodeClient, Id, Image, Images
 from .base.threads import LoopThread
+from .compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -18,13 +19,16 @@ if TYPE_CHECKING:
     from .auditing.asked import Given
     from .auditing.audit import Audit
     from .auditing.many import Audited
-    from .base.answers import NodeStatus
+    from .auditing.proofs import Proof
+    from .base.answers import NodeStatus, StatementStatus
     from .base.api import NodeApi
     from .base.events import Event
     from .base.images import Registration
+    from .compliance.report import Compliance
     from .detecting import Detected
     from .submitting.delivery import Progress
     from .submitting.submission import SubmissionReceipt
+    from .viewing import Opener, SavedImages
 
 Found = TypeVar("Found")
 
@@ -117,6 +121,24 @@ class NodeClient:
         """Check one image after another, and yield each answer; see `AsyncNodeClient.detect_many`."""
         yield from self._each(self._client.detect_many(images, roots=roots, trustmarks=trustmarks))
 
+    def proof(self, image: Image | Audit) -> Proof:
+        """Return the file that proves an audit's answer to others; see `AsyncNodeClient.proof`."""
+        return self._run(self._client.proof(image))
+
+    def compliance(
+        self,
+        batch: Id,
+        *,
+        images: Path | None = None,
+        sample: int = SAMPLE_IMAGES,
+        roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
+    ) -> Compliance:
+        """Report which measures of the Code of Practice a batch meets; see `AsyncNodeClient.compliance`."""
+        return self._run(
+            self._client.compliance(batch, images=images, sample=sample, roots=roots, trustmarks=trustmarks)
+        )
+
     def submit(
         self,
         images: Images,
@@ -152,6 +174,44 @@ class NodeClient:
         return self._run(
             self._client.wait(receipt, confirmations=confirmations, timeout_seconds=timeout_seconds)
         )
+
+    def retract(
+        self,
+        target: Id,
+        *,
+        key: LedgerKey,
+        reason: str,
+        record: int | None = None,
+        wait: int = 0,
+        timeout_seconds: float = WAIT_SECONDS,
+    ) -> StatementStatus:
+        """Withdraw a batch, one image of it, or a stage; see `AsyncNodeClient.retract`."""
+        return self._run(
+            self._client.retract(
+                target, key=key, reason=reason, record=record, wait=wait, timeout_seconds=timeout_seconds
+            )
+        )
+
+    def grant_view(
+        self,
+        batch: Id,
+        viewer: Id,
+        *,
+        key: LedgerKey,
+        until_height: int | None = None,
+        wait: int = 0,
+        timeout_seconds: float = WAIT_SECONDS,
+    ) -> StatementStatus:
+        """Let a viewer open an encrypted batch; see `AsyncNodeClient.grant_view`."""
+        return self._run(
+            self._client.grant_view(
+                batch, viewer, key=key, until_height=until_height, wait=wait, timeout_seconds=timeout_seconds
+            )
+        )
+
+    def save_images(self, subject: Id | Path, folder: Path, *, key: Opener) -> SavedImages:
+        """Decrypt a private batch into a folder; see `AsyncNodeClient.save_images`."""
+        return self._run(self._client.save_images(subject, folder, key=key))
 
     def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
         """Yield what happens at the node, without an end; see `AsyncNodeClient.events`."""

@@ -8,11 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from .base.answers import Fields
 from .base.errors import CheckFailedError, NotFoundError, RefusedError, UsageError
+from .base.threads import in_thread
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -24,6 +27,9 @@ if TYPE_CHECKING:
     from .base.api import NodeApi
 
 FETCHED_AT_ONCE: Final = 8
+
+Opener: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
+"""A content key, a viewer's key, or the key of the batch's author."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +54,40 @@ class OpenedImage:
     """Ending for its name, with the dot."""
     fault: str | None = None
     """What is wrong with what the node has."""
+
+
+@dataclass(kw_only=True)
+class SavedImages:
+    """The images of a private batch that were decrypted into a folder, and the numbers of those that were not."""
+
+    batch: bytes
+    folder: Path
+    files: list[str] = field(default_factory=list)
+    missing: list[int] = field(default_factory=list)
+    faults: dict[int, str] = field(default_factory=dict)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the result as `facechain view show --json` prints it."""
+        return {
+            "batch": self.batch.hex(),
+            "folder": str(self.folder),
+            "images": len(self.files),
+            "files": self.files,
+            "missing": self.missing,
+            "damaged": sorted(self.faults),
+        }
+
+    def check(self) -> None:
+        """Raise CheckFailedError for an image that is not what was registered, NotFoundError for one that is missing."""
+        for number, fault in self.faults.items():
+            raise CheckFailedError(f"image {number}: {fault}", advice="ask another node with --api")
+        if self.missing:
+            raise NotFoundError(
+                f"batch {self.batch.hex()}",
+                expected="all images",
+                got=f"{len(self.missing)} that this node has not",
+                advice="ask another node with --api, or the author to submit the batch again with --encrypt",
+            )
 
 
 def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
@@ -213,3 +253,96 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
                 advice="submit it with --encrypt, or name the key that you encrypted it with (--content-key)",
             )
     return key
+
+
+async def save_images(
+    client: NodeApi, subject: Path | bytes, opener: Opener, folder: Path, *, trusted: bytes | None
+) -> SavedImages:
+    """Decrypt a batch (by its id) or one image of it (by its hash or file) into a folder."""
+    network_id = trusted or (await client.status()).network_id
+    batch, numbers = await _find(client, subject, network_id)
+    key = await _content_key(client, batch, opener, network_id)
+    saved = SavedImages(batch=batch.id, folder=folder)
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    async for image in open_images(client, batch, key, numbers):
+        if image.fault is not None:
+            saved.faults[image.number] = image.fault
+        elif image.data is None:
+            saved.missing.append(image.number)
+        else:
+            saved.files.append(await in_thread(_write, folder, image, image.data))
+    return saved
+
+
+async def _find(client: NodeApi, subject: Path | bytes, network_id: bytes) -> tuple[SealedBatch, range]:
+    """Return the batch that is meant, and the numbers of the images in it."""
+    from .auditing.audited_image import open_image
+
+    if isinstance(subject, Path):
+        digest = (await in_thread(open_image, subject)).digest
+    else:
+        digest = subject
+        with suppress(NotFoundError):
+            batch = await find_batch(client, digest, network_id)
+            return batch, range(len(batch.payload.records))
+    for found in await client.registrations(digest):
+        if found.batch is not None and found.record is not None:
+            with suppress(UsageError):  # the same picture in a public batch
+                batch = await find_batch(client, found.batch, network_id)
+                if found.record < len(batch.payload.records):
+                    return batch, range(found.record, found.record + 1)
+    raise NotFoundError(digest.hex(), expected="a private batch, or an image of one", got="none")
+
+
+async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, network_id: bytes) -> bytes:
+    from ...consensus.base.signing import LedgerKey
+
+    if isinstance(opener, bytes):
+        return opener
+    if isinstance(opener, LedgerKey):
+        return await authors_key(client, batch.id, opener, network_id)
+    return await granted_key(client, batch.id, opener, network_id)
+
+
+def _write(folder: Path, image: OpenedImage, data: bytes) -> str:
+    """Write one image for its owner's eyes; an equal file may be there, another one is left alone."""
+    from ..keys.private_files import create_private_file
+
+    path = folder / f"{image.number:08d}{image.suffix}"
+    try:
+        create_private_file(path, data)
+    except FileExistsError:
+        if path.read_bytes() != data:
+            raise UsageError(
+                str(path), expected="a name that is free", got="another file", advice="choose another folder"
+            ) from None
+    return path.name
+
+
+async def draft_grant(
+    client: NodeApi,
+    batch: bytes,
+    viewer: bytes,
+    *,
+    key: bytes | LedgerKey,
+    until_height: int | None,
+    trusted: bytes | None,
+) -> ViewGrant:
+    """Return a grant that wraps a batch's content key for a viewer. `key` is the content key, or the author's ledger key.
+
+    The viewer's encryption key is the one that the node names.
+    """
+    from ...consensus.payloads import ViewGrant
+    from ..keys import view_keys
+
+    encryption_key = await client.encryption_key(viewer)
+    if encryption_key is None:
+        raise NotFoundError(f"viewer {viewer.hex()}", expected="a key with role viewer", got="one without it")
+    network_id = trusted or (await client.status()).network_id
+    secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
+    about = view_keys.Grant(network_id=network_id, batch=batch, viewer=viewer)
+    try:
+        wrapped = view_keys.wrap(secret, encryption_key, about)
+    except ValueError as error:
+        raise CheckFailedError("encryption key", expected="an X25519 key", got=str(error)) from error
+    return ViewGrant(batch=batch, viewer=viewer, wrapped_key=wrapped, until_height=until_height)

@@ -157,6 +157,34 @@ class GenesisDocument:
         return cls(genesis=genesis, signatures=signatures)
 
 
+def draft_genesis(
+    *,
+    name: str,
+    administrators: tuple[bytes, ...],
+    producers: tuple[bytes, ...],
+    submitters: tuple[bytes, ...],
+    params: Params,
+    version: int,
+    time_ms: int,
+) -> GenesisDocument:
+    """Return the unsigned genesis of a new network. Public keys are in ascending order.
+
+    Raises:
+        DecodeError: a value is invalid, or would not be read back from the file.
+    """
+    roles = ((Role.PRODUCER, producers), (Role.SUBMITTER, submitters))
+    genesis = Genesis(
+        name=name,
+        params=params,
+        time_ms=time_ms,
+        administrators=administrators,
+        grants=tuple(Grant(role=role, subject=subject) for role, keys in roles for subject in keys),
+        version=version,
+    )
+    check_unsigned(genesis)
+    return GenesisDocument.decode(GenesisDocument(genesis=genesis).encode())
+
+
 def check_unsigned(genesis: Genesis) -> None:
     """Check what can be checked before anybody signed: parameters, order, quorum; raises DecodeError."""
     check_params(genesis.params)

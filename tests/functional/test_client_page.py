@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from facechain.node.keys.keystore import write_key_file
+from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import SUBMITTER
 from support.pictures import make_picture
@@ -24,13 +25,15 @@ def test_every_example_runs_and_prints_what_it_should(
     Path("faces").mkdir()
     for name, picture in PICTURES.items():
         Path("faces", name).write_bytes(picture.data)
+    write_document(Path("genesis.json"), GenesisDocument.of(keeper.genesis))
     keeper.seal()
     printed = []
     for example in EXAMPLES:
         exec(compile(example, "docs/client.md", "exec"), {"__name__": "__main__"})
         printed.append(capsys.readouterr().out.splitlines())
-    script, service, events, errors = printed
+    script, proofs, service, events, errors = printed
     assert script == ["3 images: sealed", "verified", f"registered by {SUBMITTER.public.hex()}"]
+    assert proofs == ["1.1.1 not done", "1.1.2 not done", "3.1 not done", "3.3 not done", "unvouched"]
     assert sorted(service) == sorted(f"{item.pixel_hash.hex()} verified" for item in PICTURES.values())
     assert events == ["block 2"]
     assert errors == re.findall(r"print\(error\)  # (.*)", PAGE)

@@ -6,6 +6,7 @@ believed.
 
 from __future__ import annotations
 
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
@@ -118,6 +119,29 @@ class HeaderChain:
             progress(first - 1)
             if count < PAGE_HEADERS:
                 return
+
+
+def read_headers(path: Path, trusted: bytes | None) -> HeaderChain:
+    """Read a headers file, and check that it is of the trusted network; see `HeaderChain.read`."""
+    chain = HeaderChain.read(path, now_ms=time.time_ns() // 1_000_000)
+    check_network(chain, trusted, str(path))
+    return chain
+
+
+async def sync_headers(
+    node: NodeApi, path: Path, *, trusted: bytes | None, progress: Callable[[int], None]
+) -> HeaderChain:
+    """Bring a headers file up to a node's chain, or create it. `progress` is called with the height reached."""
+    from ..submitting.outbox import write_durably
+
+    if path.exists():
+        chain = read_headers(path, trusted)
+    else:
+        chain = HeaderChain(await node.genesis())
+        check_network(chain, trusted, node.api)
+    await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=progress)
+    write_durably(path, chain.encode())
+    return chain
 
 
 def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:

@@ -1,20 +1,35 @@
-"""The proof of a key's role: asked of a node, or read from a file. What it proves is for `consensus` to say."""
+"""The proof of a key's role: asked of a node, or read from a file, and judged for one height."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from ..base.access import ask_node
-from ..base.errors import CheckFailedError
+from ..base.errors import CheckFailedError, UsageError
+from .header_chain import HeaderChain, read_headers
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from ....consensus.audit.light import LightClient
-    from ....consensus.audit.proof_files import RoleFile
+    from ....consensus.audit.proof_files import RoleFile, RoleVerdict
     from ...settings.data_dir import DataDir
     from ..base.api import NodeApi
     from .trust_store import Keeper
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class JudgedRole:
+    """What a role proof says about one height."""
+
+    file: RoleFile
+    verdict: RoleVerdict
+    height: int
+    held: bool
+    network_trusted: bool
+    vouched: bool = True
+    """Something of one's own vouches for the block that the proof stands on, or its word is taken."""
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
@@ -63,3 +78,62 @@ def read_role_file(path: Path) -> RoleFile | None:
     with path.open("rb") as file:
         data = file.read(MAX_ROLE_FILE_BYTES + 1)
     return RoleFile.decode(data) if data.startswith(ROLE_MAGIC) else None
+
+
+def judge_role(
+    file: RoleFile,
+    *,
+    height: int | None,
+    trusted: bytes | None,
+    headers: HeaderChain | LightClient | None,
+    must_vouch: bool = False,
+) -> JudgedRole:
+    """Check a role file and ask it about a height (default: its own block's).
+
+    With `must_vouch`, headers have to reach its block; otherwise its word is taken where there are none.
+
+    Raises:
+        CheckFailedError: it does not hold, or does not reach the height.
+    """
+    from ....consensus.audit.light import LightClient
+    from ....consensus.audit.proof_files import verify_role_file
+    from ....consensus.base.errors import ConsensusError
+
+    anchor = file.proof.anchor
+    asked = anchor.height if height is None else height
+    client = headers if headers is None or isinstance(headers, LightClient) else headers.client
+    if must_vouch and client is not None and client.at(anchor.height) is None:
+        client = None
+    try:
+        verdict = verify_role_file(file, network_id=trusted, headers=client)
+        held = file.proof.held_at(asked)
+    except ConsensusError as error:
+        raise CheckFailedError(f"role proof: {error.message}") from error
+    return JudgedRole(
+        file=file,
+        verdict=verdict,
+        height=asked,
+        held=held,
+        network_trusted=trusted is not None,
+        vouched=client is not None or not must_vouch,
+    )
+
+
+def verify_role_proof(
+    path: Path, *, height: int | None, trusted: bytes | None, headers: Path | None, keeper: Keeper | None
+) -> JudgedRole:
+    """Verify a role proof without a node, against a headers file or else the headers in the trust store."""
+    from ....consensus.base.errors import DecodeError
+    from ....consensus.params import Genesis
+
+    chain = None if headers is None else read_headers(headers, trusted)
+    try:
+        file = read_role_file(path)
+        if file is None:
+            raise UsageError(
+                str(path), expected="a role proof, or an image and its proof", got="something else alone"
+            )
+        kept = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
+    except DecodeError as error:
+        raise UsageError(f"{path}: {error.what}", expected=error.expected, got=error.got) from error
+    return judge_role(file, height=height, trusted=trusted, headers=chain or kept, must_vouch=True)

@@ -132,6 +132,17 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
     return named or (None if data_dir is None else known_network(data_dir))
 
 
+def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
+    """Return `trusted_network` for a program's argument, in which text is an id in hex; UsageError if it is invalid."""
+    from ....consensus.base.errors import DecodeError
+    from .asked import read_digest
+
+    try:
+        return trusted_network(read_digest(named) if isinstance(named, str) else named, data_dir)
+    except DecodeError as error:
+        raise UsageError(error.what, expected=error.expected, got=error.got) from error
+
+
 def trust_store(network_id: bytes | None, data_dir: DataDir) -> Keeper | None:
     """Return the data directory's trust store for a network; None if no network is trusted."""
     return None if network_id is None else Keeper(data_dir.audits, network_id)

@@ -93,6 +93,11 @@ class Checkpoints:
         block = self.blocks.get(height)
         return frozenset() if block is None else block.approvals & self.administrators
 
+    def lacking(self) -> list[tuple[EndorsedBlock, list[bytes]]]:
+        """Return each block that only some administrators voted for, highest first, with the keys of the others."""
+        found = [(block, sorted(self.administrators - block.approvals)) for block in self.blocks.values()]
+        return [(block, keys) for block, keys in found if keys]
+
     def due(self, key: bytes, *, every: int, depth: int) -> tuple[int, ...]:
         """Return the heights that `key` should vouch for now, ascending.
 

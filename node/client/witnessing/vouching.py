@@ -10,7 +10,8 @@ import time
 from itertools import islice
 from typing import TYPE_CHECKING, Final, Self
 
-from ..base.errors import RefusedError
+from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.errors import RefusedError, UsageError
 from ..base.http import NodeRefused
 from ..submitting.delivery import SIGNINGS_MAX, TAKEN
 from .votes import Vote, VoteFile
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from ..base.answers import StatementStatus
     from ..base.api import NodeApi
     from ..base.checkpoints import Checkpoints
+    from ..submitting.authoring import Author
     from .votes import Votes
 
 VOTES_COMPARED_MAX: Final = 150
@@ -103,6 +105,28 @@ class Voucher:
             sequence=vote.sequence,
             claimed_time_ms=vote.time_ms,
         )
+
+
+async def create_checkpoint(
+    client: NodeApi,
+    author: Author,
+    data_dir: DataDir,
+    *,
+    height: int | None,
+    wait: int,
+    timeout_seconds: float,
+) -> tuple[int, StatementStatus]:
+    """Vote for the block at `height` (None: `MARGIN_BLOCKS` below the tip); return that height and the vote's receipt."""
+    node = await author.greet(client)
+    tip = node.height
+    wanted = tip - MARGIN_BLOCKS if height is None else height
+    if not 0 <= wanted <= tip:
+        expected = f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}"
+        raise UsageError("height", expected=expected, got=str(tip if height is None else height))
+    status = await Voucher.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
+    if wait:
+        status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
+    return wanted, status
 
 
 def _checked(board: Checkpoints, height: int, votes: Votes) -> bytes:

@@ -11,11 +11,11 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
-from ...media.watermark.embedding import LEAST_SIDE
+from ....media.watermark.embedding import LEAST_SIDE
 
 if TYPE_CHECKING:
-    from ...consensus.audit.provenance import Story
-    from .looked_at import LookedAt
+    from ....consensus.audit.provenance import Story
+    from .images import LookedAt
 
 
 class State(StrEnum):

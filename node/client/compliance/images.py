@@ -12,13 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from ..errors import CommandError
+from ..base.errors import ClientError
 
 if TYPE_CHECKING:
-    from ...consensus.records import Record
-    from ...consensus.statement import BatchHeader
-    from ...media.marks.trustmark_reader import TrustMarkReader
-    from ...node.client.base.api import NodeApi
+    from ....consensus.records import Record
+    from ....consensus.statement import BatchHeader
+    from ....media.marks.trustmark_reader import TrustMarkReader
+    from ..base.api import NodeApi
 
 COPY_QUALITY: Final = 75
 """Of the JPEG copy without marks for which the node is asked."""
@@ -37,7 +37,7 @@ class LookedAt:
     @property
     def is_marked(self) -> bool:
         """Tell whether a signed manifest that holds says that it is synthetic."""
-        from ...media.marks.detection import SYNTHETIC
+        from ....media.marks.detection import SYNTHETIC
 
         told = self.manifest
         return (
@@ -57,8 +57,8 @@ async def look_at_images(
     trustmarks: TrustMarkReader,
 ) -> AsyncIterator[LookedAt]:
     """Yield what each of these images carries; those that cannot be had are left out."""
-    from ...consensus.base.hashing import sha256
-    from ...node.client.base.threads import in_thread
+    from ....consensus.base.hashing import sha256
+    from ..base.threads import in_thread
 
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
     for record in records:
@@ -84,11 +84,11 @@ def _look(
     """Return the marks of an image, whether its watermark names its record, and a copy of it without marks."""
     from PIL import Image
 
-    from ...media.errors import MarkError
-    from ...media.marks.reading import read_marks
-    from ...media.pixels.image import decode_image
-    from ...media.watermark import read
-    from ...media.watermark_code import split_code
+    from ....media.errors import MarkError
+    from ....media.marks.reading import read_marks
+    from ....media.pixels.image import decode_image
+    from ....media.watermark import read
+    from ....media.watermark_code import split_code
 
     pixels = decode_image(data)
     copy = io.BytesIO()
@@ -106,7 +106,7 @@ def _look(
 async def _has_manifest(client: NodeApi, picture: bytes, wanted: dict[str, Any]) -> bool:
     try:
         return any(name in wanted for name in await client.manifests_of(picture))
-    except CommandError:
+    except ClientError:
         return False
 
 
@@ -115,9 +115,9 @@ def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[
 
     Of a private batch, the chain has the hashes of the encrypted files, so that the pixels decide.
     """
-    from ...consensus.base.hashing import sha256
-    from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
-    from ...node.client.batch.opened import open_source
+    from ....consensus.base.hashing import sha256
+    from ....media.pixels.image import ImageRejected, decode_image, pixel_hash
+    from ..batch.opened import open_source
 
     wanted = {record.file_hash if is_public else record.pixel_hash: record.pixel_hash for record in records}
     found: dict[bytes, bytes] = {}

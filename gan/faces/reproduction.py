@@ -1,0 +1,82 @@
+"""Renders a registered image again from its model, seed and index, and compares it with the registered pixels."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from ...media.errors import MarkError
+from ...media.marks.trustmark import LEAST_SIDE
+from ...media.marks.trustmark_reader import TrustMarkReader
+from ...media.marks.watermarking import embed_in
+from ...media.pixels.image import decode_image, pixel_hash
+from ...media.watermark_code import watermark_code
+from ..device import open_device
+from ..errors import ConfigError
+from ..model.checkpoints import LoadedGenerator
+from .embedded import earlier_generator, open_generator
+from .generation import Renderer, encode_png
+
+
+class OtherModelError(ConfigError):
+    """The checkpoint is not the model that the registration names."""
+
+
+def reproduces(
+    registered: bytes,
+    *,
+    model: bytes,
+    seed: bytes,
+    index: int,
+    micro_batch: int,
+    checkpoint: Path | None = None,
+    device: str = "auto",
+    trustmarks: TrustMarkReader | None = None,
+) -> bool:
+    """Return whether image `index` of a batch has the pixel hash `registered`, with or without a watermark.
+
+    `model` is the SHA-256 of the generator, and `checkpoint` its file or run folder (None: the embedded generator).
+
+    Raises:
+        OtherModelError: the checkpoint has another hash.
+    """
+    code, reader = watermark_code(seed, index), trustmarks or TrustMarkReader(None)
+    for first_way in (False, True):
+        renderer = Renderer(
+            _generator(model, checkpoint),
+            seed=seed,
+            device=open_device(device, bf16=False),
+            micro_batch=micro_batch,
+            first_way=first_way,
+        )
+        ((_, pixels),) = renderer.render([index])
+        for image in itertools.chain([pixels], _watermarked(pixels, code, reader)):
+            if pixel_hash(decode_image(encode_png(image))) == registered:
+                return True
+    return False
+
+
+def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
+    loaded = earlier_generator(model) if checkpoint is None else None
+    if loaded is None:
+        loaded, _ = open_generator(checkpoint)
+    if loaded.digest != model:
+        raise OtherModelError(
+            "checkpoint",
+            expected=f"the registered model, SHA-256 {model.hex()}",
+            got=f"{checkpoint or 'the embedded generator'}, SHA-256 {loaded.digest.hex()}",
+        )
+    return loaded
+
+
+def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
+    """Yield the image with each kind of watermark that it can carry and that is installed."""
+    with suppress(MarkError):
+        yield embed_in(image, code)
+    trustmarks = reader.open() if min(image.shape[:2]) >= LEAST_SIDE else None
+    if trustmarks is not None:
+        with suppress(MarkError):
+            yield embed_in(image, code, trustmarks)

@@ -1,0 +1,38 @@
+"""What a registered batch contains: the pixel hashes of its images, and its seed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.payloads import ImageBatch
+from ....consensus.statement import Statement
+from ..base.errors import NotFoundError
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from ..submitting.outbox import Outbox
+
+
+async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:
+    """Return the pixel hashes of a batch, or of a group that the outbox knows; nothing for any other id."""
+    parts = [await _pixel_hashes(client, batch) for batch in outbox.parts_of(digest) or (digest,)]
+    # Without one of its parts, a group must not count as verified.
+    return tuple(image for part in parts for image in part) if all(parts) else ()
+
+
+async def _pixel_hashes(client: NodeApi, batch: bytes) -> tuple[bytes, ...]:
+    try:
+        statement = Statement.decode(await client.statement_bytes(batch))
+        payload = statement.decode_payload()
+    except (NotFoundError, DecodeError):
+        return ()
+    if statement.id != batch or not isinstance(payload, ImageBatch):
+        return ()
+    return tuple(record.pixel_hash for record in payload.records)
+
+
+async def published_seed(client: NodeApi, batch: bytes) -> bytes | None:
+    """Return the seed that the node shows for a public batch. Check it against the batch's signed commitment."""
+    payload = Statement.decode(await client.statement_bytes(batch)).decode_payload()
+    return payload.seed if isinstance(payload, ImageBatch) else None

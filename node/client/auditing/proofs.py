@@ -1,0 +1,96 @@
+"""Proof files: fetching the one that proves an audit's answer, and verifying one without a node."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ...settings.data_dir import DataDir
+from ..base.errors import NotFoundError, RefusedError, UsageError
+from .absence import fetch_absence, judge_absence_file
+from .audit import audit_proof, portable_proof
+from .audited_image import open_image, read_image
+from .header_chain import read_headers
+from .trust_store import read_network, trust_store
+
+if TYPE_CHECKING:
+    from ....consensus.audit.judged_absence import JudgedAbsence
+    from ..base.api import NodeApi
+    from .audit import Audit
+    from .trust_store import Keeper
+
+
+class NoProof(NotFoundError):
+    """An audit's answer has no proof file; the message says why."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Proof:
+    """A proof that an image is registered, or that it is not."""
+
+    content: bytes
+    """The file, for `verify_proof` and `facechain verify`."""
+    absence: JudgedAbsence | None = None
+    """What it shows, if it is a proof of absence."""
+
+
+async def fetch_proof(
+    client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: Keeper | None
+) -> Proof:
+    """Return the proof of an audit's answer; see `AsyncNodeClient.proof`."""
+    if found.claims:
+        content = await portable_proof(client, found)
+        if content is None:
+            raise NoProof("there is no evidence that holds")
+        return Proof(content=content)
+    pixel_hash = found.digest if found.image is None else found.image.pixel_hash
+    if pixel_hash is None:
+        raise NoProof("an image that cannot be registered has no proof of absence")
+    try:
+        content, absence = await fetch_absence(client, pixel_hash, trusted=trusted, keeper=keeper)
+    except (NotFoundError, RefusedError) as error:
+        raise NoProof(f"the node has no proof of absence: {error.message}") from error
+    return Proof(content=content, absence=absence)
+
+
+def verify_proof(
+    image: Path | bytes,
+    proof: Path | bytes,
+    *,
+    network: Path | str | None = None,
+    headers: Path | None = None,
+    data_dir: Path | None = None,
+) -> Audit | JudgedAbsence:
+    """Verify a proof file without a node. Either answer has a `result`; a `JudgedAbsence` is that of a proof of absence.
+
+    Args:
+        image: the image file, or its bytes.
+        proof: the proof file, or its bytes.
+        network: the network to trust, by its genesis file or its id in hex; else that of the data directory.
+        headers: a file from `facechain headers sync` that the proof's tip must be on.
+        data_dir: a data directory, whose trust store is consulted and updated.
+
+    Raises:
+        UsageError: a file is not what it should be.
+        CheckFailedError: the headers are invalid, or of another network.
+    """
+    from ....consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
+    from ....consensus.base.errors import DecodeError
+
+    folder = None if data_dir is None else DataDir(root=data_dir)
+    trusted = read_network(network, folder)
+    keeper = None if folder is None else trust_store(trusted, folder)
+    chain = None if headers is None else read_headers(headers, trusted).client
+    own = open_image(image) if isinstance(image, Path) else read_image(image, "image")
+    if isinstance(proof, Path):
+        with proof.open("rb") as file:
+            name, data = str(proof), file.read(MAX_FILE_BYTES + 1)
+    else:
+        name, data = "proof", proof
+    try:
+        if is_absence_file(data):
+            return judge_absence_file(data, own.pixel_hash, trusted=trusted, headers=chain, keeper=keeper)
+        return audit_proof(own, data, trusted=trusted, headers=chain, keeper=keeper)
+    except DecodeError as error:
+        raise UsageError(f"{name}: {error.what}", expected=error.expected, got=error.got) from error

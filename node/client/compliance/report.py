@@ -1,0 +1,92 @@
+"""The compliance report of a batch: verify its registration, examine a sample of its images, judge each measure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from ....consensus.payloads import ImageBatch
+from ....consensus.statement import BatchHeader, Statement
+from ....media.marks.trustmark_reader import TrustMarkReader
+from ..auditing.audit import Result, audit_hash
+from ..base.errors import NotFoundError, UsageError
+from .images import look_at_images
+from .measures import Batch, Measure, State, judge_measures
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from ....consensus.audit.provenance import Story
+    from ..auditing.trust_store import Keeper
+    from ..base.api import NodeApi
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Compliance:
+    """Every measure for providers, in the order of the Code."""
+
+    batch: bytes
+    measures: tuple[Measure, ...]
+
+    @property
+    def missing(self) -> tuple[Measure, ...]:
+        """The required measures that facechain can check and that are not fully met."""
+        return tuple(
+            row for row in self.measures if not row.is_optional and row.state not in {State.DONE, State.YOURS}
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the report as `facechain compliance --json` prints it."""
+        measures = [row.as_json() for row in self.measures]
+        return {"batch": self.batch.hex(), "complete": not self.missing, "measures": measures}
+
+
+async def check_compliance(
+    client: NodeApi,
+    batch: bytes,
+    *,
+    images: Path | None,
+    sample: int,
+    roots: bytes,
+    trustmarks: TrustMarkReader | None,
+    trusted: bytes | None,
+    keeper: Keeper | None,
+) -> Compliance:
+    """Return the report of a batch; see `AsyncNodeClient.compliance`."""
+    if sample < 1:
+        raise UsageError("sample", expected="at least one image", got=sample)
+    payload, header = await _open_batch(client, batch)
+    story, against = await _verify(client, batch, payload, trusted, keeper)
+    count = len(payload.records)
+    size = min(sample, count)
+    chosen = [payload.records[number * count // size] for number in range(size)]
+    found = look_at_images(
+        client, chosen, header, folder=images, roots=roots, trustmarks=trustmarks or TrustMarkReader(None)
+    )
+    facts = Batch(story=story, against=against, images=[item async for item in found], api=client.api)
+    return Compliance(batch=batch, measures=tuple(judge_measures(facts)))
+
+
+async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, BatchHeader]:
+    """Return a batch by its id; NotFoundError without one."""
+    statement = Statement.decode(await client.statement_bytes(digest))
+    payload = statement.decode_payload()
+    if statement.id != digest or not isinstance(payload, ImageBatch) or statement.header.batch is None:
+        raise NotFoundError(
+            "batch", expected="the id of a batch, as 'facechain submit' prints it", got="another one"
+        )
+    return payload, statement.header.batch
+
+
+async def _verify(
+    client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: Keeper | None
+) -> tuple[Story, str]:
+    """Return what verified evidence says of the batch, and what speaks against it."""
+    found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
+    for claim in found.claims:
+        if claim.story is not None and claim.story.batch == digest and claim.judged is not None:
+            reasons = claim.judged.reasons if claim.judged.result.value != Result.VERIFIED else ()
+            return claim.story, "; ".join(reason.text for reason in reasons)
+    raise NotFoundError(
+        "batch", expected="one on the chain", got="one that waits, or that the node cannot prove"
+    )

@@ -1,0 +1,64 @@
+"""Names that administrators give to keys: whether one may be proposed or approved.
+
+Owns the comparison with the names that others have. How a name is written into a proposal is for `consensus.audit.names`.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from ..base.errors import CheckFailedError, UsageError
+
+if TYPE_CHECKING:
+    from ..base.answers import Proposals, Roles
+    from ..base.api import NodeApi
+
+
+async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
+    """Return the note of a proposal to grant a role to a key, and to give it a name.
+
+    Raises:
+        UsageError: the name is not allowed, or looks like that of another key; or the role is no new one.
+    """
+    from ....consensus.audit.names import NAMED_ROLES, with_name
+    from ....consensus.base.errors import DecodeError
+    from ....consensus.kinds import Role
+
+    if Role[role.upper()] not in NAMED_ROLES:
+        raise UsageError("option --name", expected="a grant of the role producer or submitter", got=role)
+    try:
+        found = with_name(name, note)
+    except DecodeError as error:
+        raise UsageError("option --name", expected=error.expected, got=error.got) from error
+    roles, proposals = await client.roles(None), await client.proposals()
+    if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
+        raise UsageError("option --name", expected="a role that the key does not have yet", got=role)
+    if (other := _taken(name, subject, roles, proposals)) is not None:
+        raise UsageError(
+            "option --name", expected="a name that looks like no other", got=f"{name!r}, like {other!r}"
+        )
+    return found
+
+
+async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
+    """Raise CheckFailedError when a proposal gives a key a name that looks like another key's."""
+    roles, proposals = await client.roles(None), await client.proposals()
+    asked = next((item for item in proposals.entries if item.id == proposal), None)
+    if asked is None or asked.name is None:
+        return
+    if (other := _taken(asked.name, asked.subject, roles, None)) is not None:
+        raise CheckFailedError(
+            "proposal",
+            expected="a name that looks like no other",
+            got=f"{asked.name!r}, like {other!r}",
+            advice="approve one with another name",
+        )
+
+
+def _taken(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
+    """Return the name of another key that looks like this one; with proposals, also one that waits."""
+    from ....consensus.audit.names import alike
+
+    known = [(entry.key, entry.name) for entry in roles.entries]
+    known += [] if proposals is None else [(item.subject, item.name) for item in proposals.entries]
+    return alike(name, (other for key, other in known if other is not None and key != subject))
