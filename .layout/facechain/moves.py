@@ -84,7 +84,7 @@ MOVED: Final[dict[str, str]] = {
     "consensus.absence": "consensus.audit.absence",
     "consensus.absence_file": "consensus.audit.absence_file",
     "consensus.archive": "media.files.archive",
-    "consensus.cbor": "media.marks.cbor",
+    "consensus.cbor": "media.files.cbor",
     "consensus.detection": "media.marks.detection",
     "consensus.ed25519": "consensus.base.ed25519",
     "consensus.encoding": "consensus.base.encoding",

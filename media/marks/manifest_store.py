@@ -17,10 +17,9 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
+from ..files.cbor import read_cbor
 from ..files.formats import AVIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..pixels.picture import open_picture
-from .cbor import read_cbor
-from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
 """ISO 24138, as C2PA's list of soft binding algorithms calls it."""
