@@ -1,66 +1,50 @@
-"""As much of CBOR as is needed to read what a C2PA manifest says.
+"""CBOR from untrusted files, decoded with cbor2.
 
-Owns the reading of one item of definite length: numbers, bytes, texts, lists and maps. Tags are passed over, and what is
-neither of these, such as a fraction, is None. It writes nothing.
+Owns the limits. Tags are ignored, so no input makes the decoder compile a pattern, divide huge numbers or build a value
+that contains itself. Memory grows with the size of the input, which the caller limits.
 
-Source: RFC 8949, section 3.
+Source: RFC 8949.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
 
-DEPTH_MAX: Final = 16
+DEPTH_MAX: Final = 32
 SIMPLE: Final = {20: False, 21: True}
+"""CBOR's simple values for false and true."""
 
-_UNSIGNED, _NEGATIVE, _BYTES, _TEXT, _LIST, _MAP, _TAG = range(7)
+
+class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
+    """Answers cbor2's search for the decoder of any tag with one that returns the tagged item."""
+
+    def __missing__(self, tag: int) -> Callable[[Any, bool], Any]:
+        return lambda item, _is_immutable: item
 
 
 def read_cbor(data: bytes) -> Any:
-    """Return the first item of some bytes; DecodeError when there is none."""
-    return _read(data, 0, 0)[0]
+    """Return the first item of some bytes; maps keep only their text keys. DecodeError when there is no item."""
+    return _decode(data, lambda found, _: {key: item for key, item in found.items() if isinstance(key, str)})
 
 
-def _read(data: bytes, at: int, depth: int) -> tuple[Any, int]:
-    """Return the item at a place, and the place behind it."""
-    if depth > DEPTH_MAX:
-        raise DecodeError("CBOR", expected=f"at most {DEPTH_MAX} levels", got="more")
-    kind, number, at = _head(data, at)
-    if kind in {_UNSIGNED, _NEGATIVE}:
-        return (number if kind == _UNSIGNED else -1 - number), at
-    if kind in {_BYTES, _TEXT}:
-        content = _take(data, at, number)
-        return (content if kind == _BYTES else content.decode(errors="replace")), at + number
-    if kind == _TAG:
-        return _read(data, at, depth + 1)
-    if kind not in {_LIST, _MAP}:
-        return SIMPLE.get(number), at
-    items = []
-    for _ in range(number if kind == _LIST else 2 * number):
-        item, at = _read(data, at, depth + 1)
-        items.append(item)
-    if kind == _LIST:
-        return items, at
-    return {
-        key: value for key, value in zip(items[::2], items[1::2], strict=True) if isinstance(key, str)
-    }, at
+def read_cose(data: bytes) -> Any:
+    """Return the same with every key of a map, since COSE numbers its headers."""
+    return _decode(data, None)
 
 
-def _head(data: bytes, at: int) -> tuple[int, int, int]:
-    """Return the kind of an item, its number, and the place behind both."""
-    first = _take(data, at, 1)[0]
-    kind, short = first >> 5, first & 0x1F
-    if short < 24:
-        return kind, short, at + 1
-    if short > 27:
-        raise DecodeError("CBOR", expected="an item of definite length", got=f"0x{first:02x}")
-    size = 1 << (short - 24)
-    return kind, int.from_bytes(_take(data, at + 1, size), "big"), at + 1 + size
+def _decode(data: bytes, on_map: Callable[[Mapping[Any, Any], bool], Any] | None) -> Any:
+    import cbor2
 
-
-def _take(data: bytes, at: int, size: int) -> bytes:
-    if at + size > len(data):
-        raise DecodeError("CBOR", expected=f"{size} bytes at {at}", got=f"{max(len(data) - at, 0)}")
-    return data[at : at + size]
+    try:
+        return cbor2.loads(
+            data,
+            object_hook=on_map,
+            semantic_decoders=_IgnoredTags(),
+            str_errors="replace",
+            max_depth=DEPTH_MAX,
+        )
+    except cbor2.CBORDecodeError as error:
+        raise DecodeError("CBOR", expected="a well-formed item", got=str(error)) from error

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import NameOID, ObjectIdentifier
@@ -127,6 +127,33 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
+
+
+def is_for_claims(certificate: x509.Certificate) -> bool:
+    """Tell whether a certificate's Extended Key Usage allows it to sign manifests; that of a time stamp does not."""
+    try:
+        return _has_purpose(certificate)
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return False
+
+
+def is_issued_under(chain: Sequence[x509.Certificate], roots: bytes) -> bool:
+    """Tell whether a signer's chain, its own certificate first, leads to one of `roots` in PEM. Dates are not checked."""
+    anchors = x509.load_pem_x509_certificates(roots) if roots else []
+    for below, above in itertools.zip_longest(chain, chain[1:]):
+        if any(below == anchor or _has_issued(anchor, below) for anchor in anchors):
+            return True
+        if above is None or not _has_issued(above, below):
+            break
+    return False
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+        return not _is_of_a_signer(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return False
 
 
 def name_of(certificate: x509.Certificate) -> str:

@@ -1,8 +1,7 @@
-"""The C2PA manifests in a picture file, found and read without C2PA's library.
+"""The C2PA manifests in an image file, found and read without C2PA's library.
 
-Owns where they lie in each format, and the little that a node needs of them: the name of the newest one, how it says that
-the picture came about, and its soft bindings. It checks no signature, so what is read here is what anybody may have
-written.
+Owns where they lie in each format, and the little that every submitted file is asked: the name of the newest manifest, its
+source types, its soft bindings and our registration. It checks no signature, so anybody may have written what is read here.
 
 Source: C2PA technical specification 2.2, sections "Embedding manifests into various file formats" and "JUMBF".
 """
@@ -11,15 +10,18 @@ from __future__ import annotations
 
 import base64
 import binascii
+import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any, Final
 
 from ...consensus.base.errors import DecodeError
+from ..files import jumbf
 from ..files.cbor import read_cbor
-from ..files.formats import AVIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..pixels.picture import open_picture
+from ..files.chunks import APP11, START_OF_SCAN, jpeg_segments, media_box, media_boxes, png_chunks, webp_chunks
+from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..metadata.tiff import Tiff
 
 FINGERPRINT: Final = "io.iscc.v0"
 """ISO 24138, as C2PA's list of soft binding algorithms calls it."""
@@ -27,22 +29,26 @@ FINGERPRINT: Final = "io.iscc.v0"
 SAID_BYTES_MAX: Final = 2**18
 """Of all that is decoded of a manifest: lists without content take 64 times their size in memory."""
 
+MANIFESTS_MAX: Final = 100
+INFLATED_BYTES_MAX: Final = 2**24
+"""Of all compressed manifests in one store together."""
+
 STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
+REGISTRATION: Final = "org.facechain.registration"
 TIFF_TAG: Final = 52_545
 MEDIA_BOX: Final = bytes.fromhex("d8fec3d61b0e483c92975828877ec481")
 MEDIA_PURPOSE: Final = b"manifest\0"
+GIF_EXTENSION: Final = b"\x21\xff\x0bC2PA_GIF\x01\x00\x00"
 
 _JPEG_HEAD: Final = 8
 """Of each part of a box in a JPEG: what it is (2 bytes), which box (2), which part (4)."""
 
-_BOX_HEAD: Final = 8
 _MEDIA_HEAD: Final = 20
 """Of a box for C2PA in an ISO media file: whose it is (16 bytes), and its version (4)."""
 
-_DESCRIPTION_HEAD: Final = 17
-_START_OF_SCAN: Final = 0xDA
+_GIF_BLOCKS_MAX: Final = 2**18
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,6 +61,8 @@ class Manifest:
     """How the picture came about: addresses of IPTC's Digital Source Types."""
     bindings: tuple[tuple[str, bytes], ...] = ()
     """Algorithm and value of each soft binding."""
+    registration: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """Our own assertion, `REGISTRATION`; empty without one."""
 
     @property
     def image_codes(self) -> tuple[bytes, ...]:
@@ -64,73 +72,130 @@ class Manifest:
 
 
 def find_store(data: bytes) -> bytes | None:
-    """Return the manifest store in a picture file, None when it has none."""
+    """Return the manifest store in an image file, None when it has none."""
+    try:
+        return next(filter(_is_store, embedded_stores(data)), None)
+    except DecodeError:
+        return None
+
+
+def embedded_stores(data: bytes) -> Iterator[bytes]:
+    """Yield what lies where the file's format keeps a manifest store, damaged or not; DecodeError beyond a limit."""
     found = format_of(data)
-    find = None if found is None else _PLACES.get(found)
-    return None if find is None else next((item for item in find(data) if _is_store(item)), None)
+    if found in _PLACES:
+        yield from _PLACES[found](data)
 
 
 def read_manifest(store: bytes) -> Manifest:
-    """Read the newest manifest of a store, which speaks for the picture.
+    """Read the newest manifest of a store, which speaks for the image.
 
     Raises:
         DecodeError: it is damaged.
     """
-    newest = [content for kind, content in _boxes(_inside(store)) if kind == b"jumb"][-1:]
-    if not newest:
-        raise DecodeError("manifest store", expected="a manifest", got="none")
-    said = dict(_assertions(newest[0]))
-    actions = [
-        action
-        for label, item in said.items()
+    newest, _ = _inflate(_manifests(store)[-1], INFLATED_BYTES_MAX)
+    said = list(read_assertions(newest, (ACTIONS, SOFT_BINDING, REGISTRATION)))
+    sources = (
+        action.get("digitalSourceType")
+        for label, item in said
         if label.startswith(ACTIONS)
-        for action in _maps(item, "actions")
-    ]
-    sources = (action.get("digitalSourceType") for action in actions)
+        for action in maps_in(item, "actions")
+    )
+    registration = next((item for label, item in said if label.startswith(REGISTRATION)), {})
     return Manifest(
-        id=_label(newest[0]),
+        id=jumbf.label_of(newest),
         sources=tuple(dict.fromkeys(source for source in sources if isinstance(source, str))),
         bindings=tuple(
             (str(item.get("alg")), _value(block.get("value")))
-            for label, item in said.items()
+            for label, item in said
             if label.startswith(SOFT_BINDING)
-            for block in _maps(item, "blocks")
-            if not block.get("scope")  # a scope names a part of the image
+            for block in maps_in(item, "blocks")
         ),
+        registration={name: text for name, text in registration.items() if isinstance(text, str)},
     )
+
+
+def split_store(store: bytes) -> dict[str, bytes]:
+    """Return the content of each manifest by its label, decompressed and the newest last.
+
+    Raises:
+        DecodeError: the store is damaged or beyond a limit.
+    """
+    manifests = _manifests(store)
+    if len(manifests) > MANIFESTS_MAX:
+        raise DecodeError("manifest store", expected=f"at most {MANIFESTS_MAX} manifests", got=len(manifests))
+    found: dict[str, bytes] = {}
+    room = INFLATED_BYTES_MAX
+    for packed in manifests:
+        manifest, used = _inflate(packed, room)
+        room -= used
+        label = jumbf.label_of(manifest)
+        found.pop(label, None)
+        found[label] = manifest
+    return found
 
 
 def newest_alone(store: bytes) -> bytes:
     """Return a store with its newest manifest and no other; DecodeError when it is damaged."""
-    content = _inside(store)
-    boxes = [_box(kind, inner) for kind, inner in _boxes(content)]
-    return _box(b"jumb", boxes[0] + boxes[-1])
+    return store_of(store, _manifests(store)[-1])
 
 
-def _assertions(manifest: bytes) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the label and content of the assertions that count here."""
+def store_of(store: bytes, manifest: bytes) -> bytes:
+    """Return a store like `store` that holds only the manifest with this content."""
+    description = media_box(*next(jumbf.boxes(_inside(store))))
+    return media_box(jumbf.SUPERBOX, description + media_box(jumbf.SUPERBOX, manifest))
+
+
+def read_image_codes(value: bytes) -> tuple[bytes, ...]:
+    """Return the units about a picture's look in a value of `FINGERPRINT`, which is one unit or several in a row.
+
+    Source: IEP-0020 of the ISCC Foundation. Units of other kinds and lengths are passed over.
+    """
+    found, at = [], 0
+    while at + UNIT_HEAD_BYTES <= len(value):
+        head = value[at : at + UNIT_HEAD_BYTES]
+        at += UNIT_HEAD_BYTES
+        size = 4 * ((head[1] & 0x0F) + 1)
+        if head == IMAGE_CODE and at + size <= len(value):
+            found.append(value[at : at + size])
+        at += size
+    return tuple(found)
+
+
+def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield label and content of a manifest's assertions whose label starts with one of `labels`.
+
+    Raises:
+        DecodeError: one is damaged, or they exceed `SAID_BYTES_MAX` together.
+    """
     room = SAID_BYTES_MAX
-    for kind, content in _boxes(manifest):
-        if kind != b"jumb" or _label(content) != "c2pa.assertions":
+    for part, content in jumbf.superboxes(manifest):
+        if part != "c2pa.assertions":
             continue
-        for _, assertion in list(_boxes(content))[1:]:
-            label = _label(assertion)
-            for inner, data in _boxes(assertion):
-                if inner != b"cbor" or not label.startswith((ACTIONS, SOFT_BINDING)):
-                    continue
-                room -= len(data)
-                if room < 0:
-                    raise DecodeError(
-                        "manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more"
-                    )
-                item = read_cbor(data)
-                if isinstance(item, dict):
-                    yield label, item
+        for label, assertion in jumbf.superboxes(content):
+            if not label.startswith(labels):
+                continue
+            encoded, decode = jumbf.first_box(assertion, b"cbor"), read_cbor
+            if encoded is None:
+                encoded, decode = jumbf.first_box(assertion, b"json") or b"", _read_json
+            room -= len(encoded)
+            if room < 0:
+                raise DecodeError("manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more")
+            item = decode(encoded)
+            if isinstance(item, dict):
+                yield label, item
 
 
-def _maps(content: dict[str, Any], name: str) -> list[dict[str, Any]]:
+def maps_in(content: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+    """Return the maps in the list of this name; a file may have anything there."""
     found = content.get(name)
     return [item for item in found if isinstance(item, dict)] if isinstance(found, list) else []
+
+
+def _read_json(data: bytes) -> Any:
+    try:
+        return json.loads(data)
+    except (ValueError, RecursionError):
+        return None
 
 
 def _value(value: object) -> bytes:
@@ -145,95 +210,81 @@ def _value(value: object) -> bytes:
     return value if isinstance(value, bytes) else b""
 
 
-def _boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield kind and content of the boxes in a row."""
-    at = 0
-    while at < len(content):
-        size = int.from_bytes(content[at : at + 4], "big")
-        if size < _BOX_HEAD or at + size > len(content):
-            raise DecodeError("manifest box", expected=f"{_BOX_HEAD} to {len(content) - at} bytes", got=size)
-        yield content[at + 4 : at + _BOX_HEAD], content[at + _BOX_HEAD : at + size]
-        at += size
-
-
-def _box(kind: bytes, content: bytes) -> bytes:
-    return (_BOX_HEAD + len(content)).to_bytes(4, "big") + kind + content
-
-
 def _inside(store: bytes) -> bytes:
-    return next(_boxes(store), (b"", b""))[1]
+    return next(jumbf.boxes(store), (b"", b""))[1]
 
 
-def _label(superbox: bytes) -> str:
-    """Return the name of a box of boxes, which its description has; empty without one."""
-    kind, description = next(_boxes(superbox), (b"", b""))
-    if kind != b"jumd":
-        return ""
-    return description[_DESCRIPTION_HEAD:].partition(b"\0")[0].decode(errors="replace")
+def _manifests(store: bytes) -> list[bytes]:
+    found = [content for _, content in jumbf.superboxes(_inside(store))]
+    if not found:
+        raise DecodeError("manifest store", expected="a manifest", got="none")
+    return found
+
+
+def _inflate(manifest: bytes, bytes_max: int) -> tuple[bytes, int]:
+    """Return a manifest without its compression, and the number of bytes that were decompressed."""
+    packed = jumbf.first_box(manifest, b"brob")
+    if packed is None:
+        return manifest, 0
+    content = jumbf.decompress(packed, bytes_max)
+    return _inside(content), len(content)
 
 
 def _is_store(item: bytes) -> bool:
-    try:
-        return _label(_inside(item)) == STORE_LABEL
-    except DecodeError:
-        return False
+    return jumbf.label_of(item[jumbf.HEADER_BYTES : jumbf.LABEL_BYTES_MAX]) == STORE_LABEL
 
 
 def _in_png(data: bytes) -> Iterator[bytes]:
-    at = 8
-    while at + 8 <= len(data):
-        size = int.from_bytes(data[at : at + 4], "big")
-        if data[at + 4 : at + 8] == b"caBX":
-            yield data[at + 8 : at + 8 + size]
-        at += 12 + size
+    return (bytes(chunk.content) for chunk in png_chunks(data) if chunk.name == b"caBX")
 
 
 def _in_jpeg(data: bytes) -> Iterator[bytes]:
-    """Yield the boxes in the segments APP11: each part repeats the head of its box (ISO/IEC 19566-5, annex D)."""
-    boxes: dict[bytes, list[bytes]] = {}
-    at = 2
-    while data[at : at + 1] == b"\xff" and data[at + 1 : at + 2] not in {b"", bytes([_START_OF_SCAN])}:
-        end = at + 2 + max(int.from_bytes(data[at + 2 : at + 4], "big"), 2)
-        part = data[at + 4 : end]
-        if data[at + 1] == 0xEB and part[:2] == b"JP":
-            found = boxes.setdefault(part[2:4], [])
-            found.append(part[_JPEG_HEAD + (_BOX_HEAD if found else 0) :])
-        at = end
-    yield from map(b"".join, boxes.values())
+    """Yield the stores in the segments APP11: each part repeats the header of its box (ISO/IEC 19566-5, annex D)."""
+    boxes: dict[bytes, list[memoryview]] = {}
+    for segment in jpeg_segments(data):
+        if segment.name == START_OF_SCAN:
+            break
+        if segment.name == APP11 and segment.begins(b"JP"):
+            parts = boxes.setdefault(bytes(segment.content[2:4]), [])
+            parts.append(segment.content[_JPEG_HEAD + (jumbf.HEADER_BYTES if parts else 0) :])
+    return filter(_is_store, map(b"".join, boxes.values()))  # other standards use these segments too
 
 
 def _in_webp(data: bytes) -> Iterator[bytes]:
-    at = 12
-    while at + 8 <= len(data):
-        size = int.from_bytes(data[at + 4 : at + 8], "little")
-        if data[at : at + 4] == b"C2PA":
-            yield data[at + 8 : at + 8 + size]
-        at += 8 + size + (size & 1)
+    return (bytes(chunk.content) for chunk in webp_chunks(data) if chunk.name == b"C2PA")
 
 
 def _in_tiff(data: bytes) -> Iterator[bytes]:
-    try:
-        with open_picture(data) as picture:
-            found = getattr(picture, "tag_v2", {}).get(TIFF_TAG)
-    except Exception:  # noqa: BLE001 - a decoder may raise anything on hostile bytes
+    """Yield the tag from each page's directory. C2PA's library may give it a last directory, which has no image."""
+    tiff = Tiff.of(data)
+    if tiff is not None:
+        yield from (tiff.value(page.fields[TIFF_TAG]) for page in tiff.pages() if TIFF_TAG in page.fields)
+
+
+def _in_gif(data: bytes) -> Iterator[bytes]:
+    """Yield the application extension of C2PA, which is cut into blocks that each start with their length."""
+    at = data.find(GIF_EXTENSION)
+    if at < 0:
         return
-    if isinstance(found, bytes):
-        yield found
+    at += len(GIF_EXTENSION)
+    content = bytearray()
+    for _ in range(_GIF_BLOCKS_MAX):
+        if at >= len(data) or not data[at]:
+            yield bytes(content)
+            return
+        content += data[at + 1 : at + 1 + data[at]]
+        at += 1 + data[at]
+    raise DecodeError("manifest store", expected=f"fewer than {_GIF_BLOCKS_MAX} GIF blocks", got="more")
 
 
 def _in_media(data: bytes) -> Iterator[bytes]:
     """Yield what the boxes of an AVIF or HEIC file hold for C2PA: version, purpose and an offset stand before it."""
-    at = 0
-    while at + 8 <= len(data):
-        size = int.from_bytes(data[at : at + 4], "big")
-        start = at + _BOX_HEAD + _MEDIA_HEAD
-        if data[at + 4 : start - 4] == b"uuid" + MEDIA_BOX and data.startswith(MEDIA_PURPOSE, start):
-            yield data[start + len(MEDIA_PURPOSE) + 8 : at + size]
-        if size < _BOX_HEAD:
-            return
-        at += size
+    for box in media_boxes(data):
+        rest = box.content[_MEDIA_HEAD:]
+        if box.name == b"uuid" and box.begins(MEDIA_BOX) and rest[: len(MEDIA_PURPOSE)] == MEDIA_PURPOSE:
+            yield bytes(rest[len(MEDIA_PURPOSE) + 8 :])
 
 
-_PLACES: Final[Mapping[Format, Callable[[bytes], Iterator[bytes]]]] = MappingProxyType(
-    {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff, AVIF: _in_media, HEIC: _in_media}
+_PLACES: Final[Mapping[Format | None, Callable[[bytes], Iterator[bytes]]]] = MappingProxyType(
+    {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff, GIF: _in_gif, AVIF: _in_media, HEIC: _in_media}
 )

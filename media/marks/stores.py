@@ -84,8 +84,6 @@ def read_store(data: bytes, context: Any) -> Store | None:
     Raises:
         MarkError: the bytes are no picture, or the manifest is damaged beyond reading.
     """
-    import c2pa
-
     found = format_of(data)
     if found not in READABLE:
         raise MarkError(
@@ -93,12 +91,26 @@ def read_store(data: bytes, context: Any) -> Store | None:
             expected=f"one of {', '.join(item.name for item in READABLE)}",
             got=describe_bytes(data) if found is None else found.name,
         )
+    return _read(found.media_type, data, context)
+
+
+def read_bare_store(store: bytes, context: Any) -> Store:
+    """Return what a manifest store without its image holds; MarkError when it is damaged beyond reading."""
+    found = _read("application/c2pa", store, context)
+    if found is None:
+        raise MarkError("the manifest store is empty")
+    return found
+
+
+def _read(media_type: str, data: bytes, context: Any) -> Store | None:
+    import c2pa
+
     try:
-        with c2pa.Reader(found.media_type, io.BytesIO(data), context=context) as reader:
+        with c2pa.Reader(media_type, io.BytesIO(data), context=context) as reader:
             return Store(content=json.loads(reader.json()))
     except c2pa.C2paError.ManifestNotFound:
         return None
     except c2pa.C2paError as error:
         if str(error).startswith(_REMOTE):
             return Store(content={}, elsewhere=str(error).rpartition(" ")[2])
-        raise MarkError("the picture's manifest is damaged", got=str(error)) from error
+        raise MarkError("the image's manifest is damaged", got=str(error)) from error

@@ -1,0 +1,67 @@
+"""JUMBF, the nested and labelled boxes in which C2PA keeps its manifests.
+
+Owns their framing and the limit on compressed boxes. Unlike the walkers of image files it refuses a box that is cut short.
+
+Sources: ISO/IEC 19566-5; ISO/IEC 18181-2 for the box `brob`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ...consensus.base.errors import DecodeError
+from .chunks import media_boxes
+
+SUPERBOX: Final = b"jumb"
+HEADER_BYTES: Final = 8
+LABEL_BYTES_MAX: Final = 1024
+
+_LABEL_AT: Final = HEADER_BYTES + 17
+"""In a superbox: after the header of its description box, a type (16 bytes) and flags (1)."""
+
+
+def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield type and content of consecutive boxes; DecodeError when they do not fill `content` exactly."""
+    end = 0
+    for box in media_boxes(content):
+        if box.end > len(content):
+            break
+        end = box.end
+        yield box.name, bytes(box.content)
+    if end != len(content):
+        raise DecodeError("manifest box", expected=f"a whole box at byte {end}", got="a part of one")
+
+
+def superboxes(content: bytes) -> Iterator[tuple[str, bytes]]:
+    """Yield label and content of the superboxes among consecutive boxes."""
+    return ((label_of(inner), inner) for kind, inner in boxes(content) if kind == SUPERBOX)
+
+
+def label_of(content: bytes) -> str:
+    """Return the label of a superbox with this content; empty without one."""
+    if content[4:HEADER_BYTES] != b"jumd":
+        return ""
+    end = min(int.from_bytes(content[:4], "big"), _LABEL_AT + LABEL_BYTES_MAX)
+    return content[_LABEL_AT:end].partition(b"\0")[0].decode(errors="replace")
+
+
+def first_box(content: bytes, kind: bytes) -> bytes | None:
+    """Return the content of the first box of a type, None without one."""
+    return next((inner for found, inner in boxes(content) if found == kind), None)
+
+
+def decompress(packed: bytes, bytes_max: int) -> bytes:
+    """Return the content of a `brob` box; DecodeError when it is damaged or larger than `bytes_max`."""
+    import brotli
+
+    decompressor = brotli.Decompressor()
+    try:
+        content: bytes = decompressor.process(packed, output_buffer_limit=bytes_max + 1)
+    except brotli.error as error:
+        raise DecodeError("compressed manifest", expected="Brotli", got="other data") from error
+    if len(content) > bytes_max:
+        raise DecodeError("compressed manifest", expected=f"at most {bytes_max} bytes", got="more")
+    if not decompressor.is_finished():
+        raise DecodeError("compressed manifest", expected="a whole Brotli stream", got="a part of one")
+    return content

@@ -1,0 +1,179 @@
+"""The chain of manifests behind an image, and the origin that it states.
+
+Owns where a manifest may name a source type, and what the type of an ingredient means for the image. Manifests are handed in
+as C2PA's library describes them, whether or not it was the one that read them.
+
+Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; IPTC's Digital Source Type vocabulary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from ....consensus.base.errors import DecodeError
+from ..manifest_store import ACTIONS, maps_in
+from ..source_type import term_of
+from .values import ACTIVE, PARENT, Origin, Step
+
+STEPS_MAX: Final = 1000
+NAME_CHARACTERS_MAX: Final = 200
+NAMES_MAX: Final = 50
+
+METADATA: Final = ("c2pa.metadata", "cawg.metadata", "stds.exif", "stds.iptc", "stds.metadata")
+"""Assertions that may hold IPTC's field, or the make of a camera."""
+
+ORIGINS: Final[Mapping[str, Origin]] = {
+    "trainedAlgorithmicMedia": Origin.GENERATED,
+    "algorithmicMedia": Origin.GENERATED,
+    "compositeWithTrainedAlgorithmicMedia": Origin.COMPOSITE,
+    "compositeSynthetic": Origin.COMPOSITE,
+    "digitalCapture": Origin.CAMERA,
+    "computationalCapture": Origin.CAMERA,
+    "compositeCapture": Origin.CAMERA,
+    "negativeFilm": Origin.CAMERA,
+    "positiveFilm": Origin.CAMERA,
+}
+"""Any other source type is `Origin.OTHER`."""
+
+_SYNTHETIC: Final = (Origin.GENERATED, Origin.COMPOSITE)
+
+ReadManifest = Callable[[str], tuple[Mapping[str, Any], Step] | None]
+"""Returns the description of the manifest with a label, and a step with its signer and checks; None without one."""
+
+
+class Stated(NamedTuple):
+    """An origin, the index of the step that names it, and the source types by which it does."""
+
+    origin: Origin = Origin.UNSTATED
+    step: int | None = None
+    sources: tuple[str, ...] = ()
+
+
+def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
+    """Return the steps that lead to the manifest `active`, each manifest once; DecodeError beyond `STEPS_MAX`.
+
+    Parents are followed first, so a manifest that is both an ancestor and a component counts as an ancestor.
+    """
+    steps: list[Step] = []
+    seen: set[str] = set()
+
+    def add(step: Step, relationship: str, used_by: int | None) -> int:
+        if len(steps) == STEPS_MAX:
+            raise DecodeError("manifest chain", expected=f"at most {STEPS_MAX} steps", got="more")
+        steps.append(replace(step, relationship=relationship, used_by=used_by))
+        return len(steps) - 1
+
+    def visit(label: object, relationship: str, used_by: int | None) -> None:
+        if not isinstance(label, str) or label in seen:
+            return
+        seen.add(label)
+        found = read(label)
+        if found is None:
+            return
+        manifest, signed = found
+        index = add(_with_content(signed, manifest), relationship, used_by)
+        for item in sorted(maps_in(manifest, "ingredients"), key=lambda item: _relationship(item) != PARENT):
+            visit(item.get("active_manifest"), _relationship(item), index)
+            if sources := _terms(_source_types(item)):
+                add(replace(signed, id=None, sources=sources), _relationship(item), index)
+
+    visit(active, ACTIVE, None)
+    return tuple(steps)
+
+
+def find_origin(steps: Sequence[Step], index: int = 0) -> Stated:
+    """Return the origin of the image that a step describes.
+
+    No later step undoes a generated one. Of several steps that say so, the newest is named: fewest signers lie between it and
+    the file.
+    """
+    own = {kind: _stated(steps, index, kind) for kind in Origin}
+    earlier = [(step.relationship, find_origin(steps, at)) for at, step in enumerate(steps) if step.used_by == index]
+    parents = [stated for relationship, stated in earlier if relationship == PARENT]
+    parts = [stated._replace(origin=Origin.COMPOSITE) for _, stated in earlier if stated.origin in _SYNTHETIC]
+    camera = [stated for stated in (own[Origin.CAMERA], *parents) if stated.origin is Origin.CAMERA]
+    generated = own[Origin.GENERATED]
+    if camera and generated.sources:
+        generated = generated._replace(origin=Origin.COMPOSITE)
+    ranked = (
+        own[Origin.COMPOSITE],
+        generated,
+        *(stated for stated in parents if stated.origin in _SYNTHETIC),
+        *parts,
+        *camera,
+        *parents,
+        own[Origin.OTHER],
+    )
+    # Early cameras name no source type. They sign their EXIF, in a manifest that has no ingredient.
+    unstated = Stated(Origin.CAMERA, index) if steps[index].camera else Stated()
+    return next((stated for stated in ranked if stated.step is not None), unstated)
+
+
+def shorten(name: object) -> str | None:
+    """Return a name from a file at a length that can be shown; None for anything but text."""
+    return name[:NAME_CHARACTERS_MAX] if isinstance(name, str) and name else None
+
+
+def _stated(steps: Sequence[Step], index: int, origin: Origin) -> Stated:
+    sources = tuple(term for term in steps[index].sources if ORIGINS.get(term, Origin.OTHER) is origin)
+    return Stated(origin, index, sources) if sources else Stated()
+
+
+def _relationship(ingredient: Mapping[str, Any]) -> str:
+    found = ingredient.get("relationship")
+    return str(found) if found in (PARENT, "inputTo") else "componentOf"
+
+
+def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
+    actions: list[Mapping[str, Any]] = []
+    sources: list[str] = []
+    fields: dict[str, Any] = {}
+    for assertion in maps_in(manifest, "assertions"):
+        label, content = str(assertion.get("label")), assertion.get("data")
+        if isinstance(content, dict) and label.startswith(ACTIONS):
+            listed = maps_in(content, "actions")
+            listed += [related for action in listed for related in maps_in(action, "related")]
+            actions += listed
+            sources += _action_sources(listed, maps_in(content, "templates"))
+        elif isinstance(content, dict) and label.startswith(METADATA):
+            sources += _source_types(content)
+            fields |= {key.rpartition(":")[2]: value for key, value in content.items()}
+    software = [item.get("name") for item in maps_in(manifest, "claim_generator_info")]
+    is_capture = "Make" in fields and not maps_in(manifest, "ingredients")
+    return replace(
+        step,
+        camera=" ".join(_names(map(fields.get, ("Make", "Model")))) or None if is_capture else None,
+        software=_names(software or [manifest.get("claim_generator")])[:NAMES_MAX],
+        actions=_names(action.get("action") for action in actions)[:NAMES_MAX],
+        sources=_terms(sources),
+    )
+
+
+def _action_sources(actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield each action's source types. A template fills in for actions of its name that have none; `*` for all."""
+    defaults = {str(item.get("action")): found[:1] for item in templates if (found := _source_types(item))}
+    for action in actions:
+        own = _source_types(action) + _source_types(action.get("parameters"))
+        yield from own or defaults.get(str(action.get("action"))) or defaults.get("*", ())
+
+
+def _source_types(content: object) -> list[str]:
+    """Return the values of `digitalSourceType` in a map, under any prefix (`com.adobe.`, `Iptc4xmpExt:`)."""
+    if not isinstance(content, dict):
+        return []
+    return [
+        value
+        for key, value in content.items()
+        if isinstance(value, str) and key.lower().replace("_", "").endswith("digitalsourcetype")
+    ]
+
+
+def _terms(addresses: Iterable[str]) -> tuple[str, ...]:
+    """Return short names; those that decide an origin come first, so that no number of others displaces them."""
+    return tuple(sorted(_names(map(term_of, addresses)), key=lambda term: term not in ORIGINS)[:NAMES_MAX])
+
+
+def _names(found: Iterable[object]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(filter(None, map(shorten, found))))

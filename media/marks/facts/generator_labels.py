@@ -1,0 +1,109 @@
+"""The unsigned metadata that image generators leave in their files.
+
+Owns the one table of those fields. A field counts only in the form that its tool writes, so that a photograph's caption is
+no label. No text of a field leaves this module, since most hold a prompt.
+
+Sources: `modules/images.py` and `processing.py` of AUTOMATIC1111's web UI; `nodes.py` and `nodes_images.py` of ComfyUI;
+`image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; NovelAI's `novelai-image-metadata`; GB 45438-2025, annex E.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from ...files.formats import JPEG, format_of
+from ...metadata.blocks import Kind, find_blocks
+from ...metadata.exif import exif_texts
+from ...metadata.xmp import read_property
+from .values import Label
+
+AUTOMATIC1111: Final = "AUTOMATIC1111 or a fork"
+COMFYUI: Final = "ComfyUI"
+INVOKEAI: Final = "InvokeAI"
+FOOOCUS: Final = "Fooocus"
+NOVELAI: Final = "NovelAI"
+AIGC: Final = "AIGC label (GB 45438)"
+
+_COMMENTS: Final = ("parameters", "usercomment", "comment", "imagedescription", "xpcomment")
+_COMFY_TAGS: Final = ("make", "model", "imagedescription", "documentname", "usercomment", "copyright")
+_GRAPH: Final = r'"class_type\\?"\s*:|"last_node_id\\?"\s*:'
+_AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
+"""1: generated, 2: possibly generated, 3: suspected."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Field:
+    tool: str
+    keys: tuple[str, ...]
+    """PNG keywords, EXIF tags or XMP properties, in lower case."""
+    patterns: tuple[str, ...]
+    """The text has all of them."""
+    has_prompt: bool = True
+
+    def matches(self, key: str, text: str) -> bool:
+        return key.lower() in self.keys and all(re.search(pattern, text) for pattern in self.patterns)
+
+
+_FIELDS: Final = (
+    _Field(FOOOCUS, ("fooocus_scheme", "makernote"), (r"\A(?:fooocus|a1111)\Z",), has_prompt=False),
+    _Field(FOOOCUS, ("software",), (r"\AFooocus",), has_prompt=False),
+    _Field(FOOOCUS, _COMMENTS, (r'(?:"[Vv]ersion": ?"|, Version: )Fooocus',)),
+    _Field(NOVELAI, ("software",), (r"\ANovelAI\b",), has_prompt=False),
+    _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"Software": ?"NovelAI"')),
+    _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"uc\\?":', r'"sampler\\?":', r'"steps\\?":')),
+    _Field(AUTOMATIC1111, _COMMENTS, (r"\bSteps: \d+, ", r", (?:Sampler: \w|CFG scale: \d)")),
+    _Field(COMFYUI, ("prompt", "workflow"), (r"\A\s*\{", _GRAPH)),
+    _Field(COMFYUI, ("workflow",), (r"\A\s*\{", r'"nodes"\s*:', r'"widgets_values"\s*:')),
+    _Field(COMFYUI, _COMFY_TAGS, (r"(?i)\A(?:(?:prompt|workflow): ?)?\{", _GRAPH)),
+    _Field(INVOKEAI, ("invokeai_metadata", "invokeai_graph", "invokeai_workflow", "invokeai"), (r"\A\s*\{",)),
+    _Field(INVOKEAI, ("sd-metadata",), (r"\A\s*\{", r'"(?:app_id|model_weights)"')),
+    _Field(INVOKEAI, ("dream",), (r" -s ?\d+ ", r" -S ?\d+")),
+    _Field(AIGC, ("aigc",), (_AIGC_LABEL,), has_prompt=False),
+    _Field(AIGC, _COMMENTS, (r'"(?:AIGC|ContentProducer)\\?"\s*:', _AIGC_LABEL), has_prompt=False),
+)
+"""The first row that matches names the tool: Fooocus can write in the style of AUTOMATIC1111."""
+
+_PROMPT_KEYS: Final = frozenset({"parameters", "prompt", "workflow", "postprocessing", "extras"})
+"""PNG keywords that hold a prompt or settings even in a form that names no tool."""
+
+_NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescription", "usercomment"})
+
+
+def read_labels(data: bytes) -> tuple[Label, ...]:
+    """Return one label for each tool that left its metadata in an image file."""
+    found: dict[str, Label] = {}
+    for place, key, text in _fields(data):
+        if (tool := tool_of(key, text)) is not None:
+            found.setdefault(tool, Label(tool=tool, field=place))
+    return tuple(found.values())
+
+
+def tool_of(key: str, text: str) -> str | None:
+    """Return the tool that writes this text under a PNG keyword, an EXIF tag's name or an XMP property."""
+    return next((field.tool for field in _FIELDS if field.matches(key, text)), None)
+
+
+def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
+    """Tell whether a field holds a prompt or workflow.
+
+    `tools` are those of the file's labels: NovelAI keeps its prompt in fields that other files use for captions.
+    """
+    if any(field.matches(key, text) and field.has_prompt for field in _FIELDS):
+        return True
+    is_novelai = NOVELAI in tools and key.lower() in _NOVELAI_PROMPT_KEYS and tool_of(key, text) != AIGC
+    return is_novelai or key.lower() in _PROMPT_KEYS
+
+
+def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
+    """Yield place, key and text of each field that may be a label."""
+    text_place = "JPEG comment" if format_of(data) is JPEG else "PNG text"
+    for block in find_blocks(data):
+        if block.kind is Kind.TEXT:
+            yield text_place, block.key, block.content.decode(errors="replace")
+        elif block.kind is Kind.XMP:
+            for name in ("AIGC", "UserComment"):
+                yield from (("XMP", name, text) for text in read_property(block.content, name))
+    yield from (("EXIF", name, text) for name, text in exif_texts(data))

@@ -1,0 +1,51 @@
+"""The certificate authorities that a reader of manifests trusts: one list for signers, one for time stamps."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ...errors import CertificateError
+
+LIST_BYTES_MAX: Final = 2**22
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TrustLists:
+    """Certificates of authorities, in PEM."""
+
+    signers: bytes = b""
+    """They vouch for signers, and for time stamps too."""
+    time_stamps: bytes = b""
+    """They vouch for time stamps only."""
+
+
+NO_TRUST: Final = TrustLists()
+
+
+def load_trust_lists(signers: Path | None, time_stamps: Path | None) -> TrustLists:
+    """Read the two lists from PEM files.
+
+    Raises:
+        CertificateError: a file cannot be read, is too large or holds no certificate.
+    """
+    return TrustLists(signers=_load(signers), time_stamps=_load(time_stamps))
+
+
+def _load(path: Path | None) -> bytes:
+    if path is None:
+        return b""
+    from ..certificates import read_roots
+
+    try:
+        with path.open("rb") as file:
+            pem = file.read(LIST_BYTES_MAX + 1)
+    except OSError as error:
+        raise CertificateError(
+            f"cannot read the trust list {path}: {error.strerror}",
+            hint="correct the option, or the setting c2pa_trust or c2pa_tsa_trust, that names it",
+        ) from error
+    if len(pem) > LIST_BYTES_MAX:
+        raise CertificateError(str(path), expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+    return read_roots(pem, str(path))

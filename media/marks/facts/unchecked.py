@@ -1,0 +1,79 @@
+"""A manifest's content and certificates, read without C2PA's library and without checking a signature."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from ....consensus.base.errors import DecodeError
+from ...files import jumbf
+from ...files.cbor import read_cbor, read_cose
+from ..manifest_store import ACTIONS, SAID_BYTES_MAX, read_assertions
+from .chain import METADATA, shorten
+from .values import Step
+
+INGREDIENT: Final = "c2pa.ingredient"
+CERTIFICATES_MAX: Final = 10
+
+_X5CHAIN: Final = (33, "x5chain")
+"""The COSE header with the certificates (RFC 9360), and its name in early manifests."""
+
+
+def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
+    """Describe a manifest as C2PA's library does, and name who claims to have signed it; DecodeError."""
+    said = list(read_assertions(manifest, (ACTIONS, INGREDIENT, *METADATA)))
+    claim = read_cbor(_part(manifest, "c2pa.claim") or b"\xa0")
+    claim = claim if isinstance(claim, dict) else {}
+    software = claim.get("claim_generator_info")
+    description = {
+        "claim_generator": claim.get("claim_generator"),
+        "claim_generator_info": software if isinstance(software, list) else [software],
+        "assertions": [{"label": label, "data": item} for label, item in said],
+        "ingredients": [
+            item | {"active_manifest": _manifest_of(item)} for label, item in said if label.startswith(INGREDIENT)
+        ],
+    }
+    chain = read_signer_chain(manifest)
+    return description, Step(
+        id=shorten(jumbf.label_of(manifest)),
+        signer=_subject(chain, NameOID.COMMON_NAME),
+        organisation=_subject(chain, NameOID.ORGANIZATION_NAME),
+    )
+
+
+def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
+    """Return the certificates in a manifest's signature, the signer's first; none when they cannot be read."""
+    try:
+        protected, unprotected, *_ = read_cose(_part(manifest, "c2pa.signature"))
+        headers = {**unprotected, **(read_cose(protected) if protected else {})}
+        found = next((headers[key] for key in _X5CHAIN if key in headers), [])
+        encoded = [found] if isinstance(found, bytes) else list(found)[:CERTIFICATES_MAX]
+        return tuple(map(x509.load_der_x509_certificate, encoded))
+    except (DecodeError, TypeError, ValueError, x509.InvalidVersion):
+        return ()
+
+
+def _part(manifest: bytes, label: str) -> bytes:
+    """Return the CBOR of a manifest's claim or signature, empty without it."""
+    parts = (content for name, content in jumbf.superboxes(manifest) if name.startswith(label))
+    encoded = jumbf.first_box(next(parts, b""), b"cbor") or b""
+    if len(encoded) > SAID_BYTES_MAX:
+        raise DecodeError(label, expected=f"at most {SAID_BYTES_MAX} bytes", got=len(encoded))
+    return encoded
+
+
+def _manifest_of(ingredient: dict[str, Any]) -> str | None:
+    """Return the label in an ingredient's link, `self#jumbf=/c2pa/LABEL`; version 3 renamed the field."""
+    link = ingredient.get("activeManifest") or ingredient.get("c2pa_manifest")
+    url = link.get("url") if isinstance(link, dict) else None
+    return url.partition("c2pa/")[2].partition("/")[0] if isinstance(url, str) else None
+
+
+def _subject(chain: tuple[x509.Certificate, ...], name: x509.ObjectIdentifier) -> str | None:
+    try:
+        found = chain[0].subject.get_attributes_for_oid(name) if chain else []
+    except (ValueError, TypeError, KeyError):  # the name is parsed only now
+        return None
+    return shorten(found[0].value) if found else None

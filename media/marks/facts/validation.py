@@ -1,0 +1,162 @@
+"""Manifests checked by C2PA's library, with its status codes sorted into separate answers.
+
+The library has one verdict for a changed image and an expired certificate. It also trusts a signer under any root that it is
+given, and accepts a time-stamping certificate as a signer's. This module keeps those apart.
+
+Source: C2PA technical specification 2.2, section "Validation".
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ...errors import MarkError
+from ..certificates import is_for_claims, is_issued_under
+from ..manifest_store import maps_in, read_assertions, store_of
+from ..stores import Store, open_context, read_bare_store, read_store
+from .chain import find_origin, follow_chain, shorten
+from .trust import TrustLists
+from .unchecked import read_signer_chain
+from .values import Certificate, ManifestFacts, Presence, Step, TimeStamp
+
+_HARD_BINDING: Final = re.compile(r"assertion\.(?:data|boxes|bmff|collection)Hash\.(\w+)")
+_CHANGED: Final = frozenset(
+    {
+        "claimSignature.mismatch",
+        "claimSignature.missing",
+        "assertion.hashedURI.mismatch",
+        "assertion.missing",
+        "assertion.undeclared",
+        "hashedURI.mismatch",
+        "ingredient.hashedURI.mismatch",
+        "ingredient.manifest.mismatch",
+        "ingredient.claimSignature.mismatch",
+    }
+)
+"""Failures that show a change to a manifest after it was signed."""
+
+_CERTIFICATES: Final = {
+    "signingCredential.ocsp.revoked": Certificate.REVOKED,
+    "signingCredential.invalid": Certificate.UNSUITABLE,
+    "signingCredential.expired": Certificate.EXPIRED,
+    "claimSignature.outsideValidity": Certificate.EXPIRED,
+}
+_TIME_STAMPS: Final = {
+    "timeStamp.mismatch": TimeStamp.INVALID,
+    "timeStamp.malformed": TimeStamp.INVALID,
+    "timeStamp.outsideValidity": TimeStamp.INVALID,
+    "timeStamp.untrusted": TimeStamp.UNTRUSTED,
+    "timeStamp.trusted": TimeStamp.TRUSTED,
+    "timeStamp.validated": TimeStamp.UNTRUSTED,
+}
+"""In both tables the first code that was reported counts."""
+
+
+def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: TrustLists) -> ManifestFacts:
+    """Check a file whose `store` was split into `manifests`.
+
+    Raises:
+        MarkError: the library cannot read it.
+        DecodeError: its chain is beyond a limit.
+    """
+    with open_context(roots=trust.signers + trust.time_stamps) as context:
+        whole = read_store(data, context)
+        if whole is None or not whole.active:
+            raise MarkError("C2PA's library finds no manifest in the file's manifest store")
+        reader = _Reader(whole=whole, store=store, manifests=manifests, trust=trust, context=context)
+        steps = follow_chain(whole.content["active_manifest"], reader.read)
+    stated = find_origin(steps)
+    return ManifestFacts(
+        presence=Presence.PRESENT,
+        image_unchanged=_is_unchanged(data, whole, manifests),
+        steps=steps,
+        problems=tuple(dict.fromkeys(whole.problems)),
+        origin=stated.origin,
+        origin_index=stated.step,
+        sources=stated.sources,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Reader:
+    whole: Store
+    store: bytes
+    manifests: Mapping[str, bytes]
+    trust: TrustLists
+    context: Any
+
+    def read(self, label: str) -> tuple[Mapping[str, Any], Step] | None:
+        """Return a manifest with its checks.
+
+        Of an earlier manifest the library reports only what differs from the results that a later signer recorded, and that
+        signer may lie. So each is checked again, in a store of its own.
+        """
+        if label == self.whole.content["active_manifest"]:
+            return self.whole.active, self._step(label, self.whole, set(self.whole.problems))
+        described = self.whole.content["manifests"]
+        if label not in described or label not in self.manifests:
+            return None
+        try:
+            alone = read_bare_store(store_of(self.store, self.manifests[label]), self.context)
+        except MarkError:
+            return described[label], Step(id=shorten(label))
+        redacted = {url for item in described.values() for url in item.get("redactions") or ()}
+        failures = {item["code"] for item in _statuses(alone, "failure") if item.get("url") not in redacted}
+        return alone.active, self._step(label, alone, failures)
+
+    def _step(self, label: str, checked: Store, failures: set[str]) -> Step:
+        codes = _codes(checked)
+        signature = checked.active.get("signature_info") or {}
+        chain = read_signer_chain(self.manifests.get(label, b""))
+        certificate = next((state for code, state in _CERTIFICATES.items() if code in codes), Certificate.VALID)
+        if chain and certificate is Certificate.VALID and not is_for_claims(chain[0]):
+            certificate = Certificate.UNSUITABLE
+        is_valid = "claimSignature.validated" in codes and failures.isdisjoint(_CHANGED)
+        stamp = next((state for code, state in _TIME_STAMPS.items() if code in codes), TimeStamp.NONE)
+        if stamp is TimeStamp.TRUSTED and checked.active.get("claim_version") == 1:
+            stamp = TimeStamp.UNCHECKED  # the library calls every authority of such a manifest trusted
+        return Step(
+            id=shorten(label),
+            signer=shorten(signature.get("common_name")),
+            organisation=shorten(signature.get("issuer")),
+            signature_valid=is_valid,
+            certificate=certificate,
+            signer_trusted="signingCredential.trusted" in codes
+            and certificate is Certificate.VALID
+            and is_issued_under(chain, self.trust.signers)
+            and str(chain[0].serial_number) == signature.get("cert_serial_number"),
+            time_stamp=stamp,
+            time=shorten(signature.get("time")),
+        )
+
+
+def _statuses(checked: Store, kind: str) -> list[dict[str, Any]]:
+    return maps_in(checked.content.get("validation_results", {}).get("activeManifest", {}), kind)
+
+
+def _codes(checked: Store) -> set[str]:
+    """Return every code that was reported for the newest manifest itself."""
+    return {item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)}
+
+
+def _is_unchanged(data: bytes, whole: Store, manifests: Mapping[str, bytes]) -> bool | None:
+    outcomes = {found[1] for code in (*_codes(whole), *whole.problems) if (found := _HARD_BINDING.fullmatch(code))}
+    if outcomes & {"mismatch", "unknownBox"}:
+        # The library also reports a mismatch when the hash is right but leaves out more than the manifest, as that of
+        # Truepic's camera leaves out the EXIF. That shows no change, and proves none absent.
+        return None if _has_signed_hash(data, manifests.get(whole.content["active_manifest"], b"")) else False
+    return True if "match" in outcomes else None
+
+
+def _has_signed_hash(data: bytes, manifest: bytes) -> bool:
+    """Tell whether a file has the SHA-256 that a manifest states for all but one range of its bytes."""
+    match [item for _, item in read_assertions(manifest, ("c2pa.hash.data",))]:
+        case [{"exclusions": [{"start": int(start), "length": int(length)}], "hash": bytes(signed)}]:
+            digest = hashlib.sha256(memoryview(data)[:start])
+            digest.update(memoryview(data)[start + length :])
+            return digest.digest() == signed
+    return False
