@@ -21,6 +21,7 @@ from ..consensus.kinds import SEALING_ROLE
 from ..consensus.params import Genesis
 from ..consensus.statement import Statement
 from ..consensus.upgrade import SUPPORTED_VERSIONS
+from ..media.marks.facts.trust import load_trust_lists
 from ..version import find_version
 from .api.auth.access import AdminAccess
 from .api.auth.tokens import Tokens
@@ -114,6 +115,7 @@ class Node:
         """Put the parts together; nothing runs yet."""
         self.config = config
         self._register = register
+        self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
         self._keys = keys
         self._store = store
         self.chain = chain
@@ -257,6 +259,7 @@ class Node:
                 origins=frozenset(self.config.api_origins),
                 admin=AdminAccess(token=self._keys.admin_token, networks=self.config.api_admin),
                 register=self._register,
+                trust_lists=self._trust_lists,
                 objects=self.config.layout.objects,
                 images=self.peering.images,
                 links=self.config.data_dir / "links",

@@ -354,6 +354,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "gan.documents": {"write_atomically": "media.files.writing:write_atomically"},
     "consensus.audit.outcome": {"Heard": "Claim"},
     "consensus.audit.revocation": {"Said": "RevocationFacts", "Told": "RevocationSource"},
+    "cli.marks.read": {
+        "STATES": "cli.printed.marks:STATES",
+        "UNKNOWN_SIGNER": "cli.printed.marks:UNKNOWN_SIGNER",
+    },
     "gan.errors": {
         "CertificateError": "media.errors:CertificateError",
         "GOT_CHARACTERS_MAX": "media.errors:GOT_CHARACTERS_MAX",

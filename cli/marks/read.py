@@ -4,25 +4,22 @@ from __future__ import annotations
 
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.marker_files import read_pem
 from ...media.marks.trustmark_reader import TrustMarkReader
-from ..common.options import examples, json_option
-from ..common.output import emit, facts, say
+from ..common.options import data_dir_option, examples, json_option
+from ..common.output import emit, say
+from ..common.trust_lists import trust_lists_option
 from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
+from ..printed.marks import marks_lines
 from .read_many import Answer, read_many
 
-STATES: Final = {
-    "trusted": "intact, by a signer that you trust",
-    "valid": "intact, by a signer that is unknown here",
-    "invalid": "DOES NOT HOLD",
-    "elsewhere": "not in the file, and not fetched",
-}
-UNKNOWN_SIGNER: Final = "signingCredential.untrusted"
+if TYPE_CHECKING:
+    from ...media.marks.facts.trust import TrustLists
+    from ...node.settings.data_dir import DataDir
 
 
 @click.command(
@@ -34,31 +31,33 @@ UNKNOWN_SIGNER: Final = "signingCredential.untrusted"
     ),
 )
 @click.argument("image", type=click.Path(path_type=Path, exists=True))
-@click.option(
-    "--trust",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    metavar="FILE",
-    help="Certificates, in PEM, of authorities that you trust.",
-)
+@trust_lists_option
 @trustmark_models_option
+@data_dir_option
 @json_option
-def read(*, image: Path, trust: Path | None, trustmark_models: Path | None, as_json: bool) -> int:
-    """Tell what IMAGE says of itself: its C2PA manifest, IPTC's field for how it was made, and facechain's watermark.
+def read(
+    *,
+    image: Path,
+    trust_lists: TrustLists,
+    trustmark_models: Path | None,
+    data_dir: DataDir,  # noqa: ARG001 - its settings name the trust lists
+    as_json: bool,
+) -> int:
+    """Show what IMAGE says about itself: its C2PA manifests, unsigned labels of generators, and facechain's watermark.
 
     IMAGE may be a folder or zip archive, which stands for all images in it.
 
-    Nothing that the picture names is fetched. Exit codes: 0 the marks hold, 1 there are none, 2 they do not hold.
+    Nothing that the image names is fetched. Exit codes: 0 the marks are intact, 1 the file has none, 2 they were changed or
+    are invalid.
     """
     from ...media.files.finder import holds_many
     from ...media.files.source import read_path
-    from ...media.marks.certificates import read_roots
 
-    roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))
-    answer = partial(_answer, roots=roots, trustmarks=TrustMarkReader(trustmark_models, say))
+    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, say))
     if holds_many(image):
         return read_many(image, answer, as_json=as_json)
     found = answer(read_path(str(image)))
-    if found.exit_code is ExitCode.NOT_FOUND:
+    if not found.content:
         raise NotFoundError(
             str(image),
             expected="a mark",
@@ -69,18 +68,21 @@ def read(*, image: Path, trust: Path | None, trustmark_models: Path | None, as_j
     return found.exit_code
 
 
-def _answer(data: bytes, *, roots: bytes, trustmarks: TrustMarkReader) -> Answer:
+def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> Answer:
     from ...media.marks.reading import read_marks
 
     watermark, trustmark = _read_watermarks(data, trustmarks)
-    told = read_marks(data, roots=roots)
+    told = read_marks(data, trust=trust)
     if told is None and (watermark or trustmark):
-        told = {"manifest": None, "source_field": None, "manifests": {}}
+        told = {"manifest": None, "source_field": None, "labels": [], "manifests": {}}
     if told is None:
         return Answer(exit_code=ExitCode.NOT_FOUND, content={}, lines=[])
     told |= {"watermark": watermark, "trustmark": trustmark}
-    is_invalid = told["manifest"] is not None and told["manifest"]["state"] == "invalid"
-    return Answer(exit_code=ExitCode.FAILED if is_invalid else ExitCode.OK, content=told, lines=_lines(told))
+    state = told["manifest"] and told["manifest"]["state"]
+    exit_code = ExitCode.FAILED if state == "invalid" else ExitCode.OK
+    if state == "elsewhere" and not (watermark or trustmark):
+        exit_code = ExitCode.NOT_FOUND
+    return Answer(exit_code=exit_code, content=told, lines=marks_lines(told))
 
 
 def _read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> tuple[str | None, str | None]:
@@ -96,34 +98,3 @@ def _read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> tuple[str | No
         return found.code.hex(), None
     other = trustmarks.read(pixels)
     return None, None if other is None else other.hex()
-
-
-def _lines(told: dict[str, Any]) -> list[str]:
-    manifest = told["manifest"]
-    rows: list[tuple[str, object]] = [
-        ("source (IPTC field)", told["source_field"]),
-        ("watermark", told["watermark"]),
-        ("TrustMark", told["trustmark"]),
-    ]
-    if manifest is not None:
-        problems = [code for code in manifest["problems"] if code != UNKNOWN_SIGNER]
-        signer = [manifest["signer"], manifest["organisation"]]
-        rows = [
-            ("manifest", STATES.get(manifest["state"], manifest["state"])),
-            ("problems", ", ".join(problems)),
-            ("address", manifest["elsewhere"]),
-            ("signer", ", ".join(dict.fromkeys(filter(None, signer)))),
-            ("time stamp", manifest["time"]),
-            ("made with", ", ".join(manifest["made_by"])),
-            ("source", ", ".join(manifest["sources"])),
-            ("actions", ", ".join(manifest["actions"])),
-            ("earlier files", len(manifest["earlier"]) or None),
-            *((f"registration: {name}", text) for name, text in (manifest["registration"] or {}).items()),
-            *rows,
-        ]
-    return facts((_shown(name), _shown(text)) for name, text in rows if text)
-
-
-def _shown(text: object) -> str:
-    """Return text that cannot steer a terminal: a picture may hold anything."""
-    return "".join(letter if letter.isprintable() else f"\\x{ord(letter):02x}" for letter in str(text))

@@ -19,9 +19,18 @@ from typing import Any, Final
 from ...consensus.base.errors import DecodeError
 from ..files import jumbf
 from ..files.cbor import read_cbor
-from ..files.chunks import APP11, START_OF_SCAN, jpeg_segments, media_box, media_boxes, png_chunks, webp_chunks
+from ..files.chunks import (
+    APP11,
+    START_OF_SCAN,
+    jpeg_segments,
+    media_box,
+    media_boxes,
+    png_chunks,
+    webp_chunks,
+)
 from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
 from ..metadata.tiff import Tiff
+from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
 """ISO 24138, as C2PA's list of soft binding algorithms calls it."""
@@ -109,6 +118,7 @@ def read_manifest(store: bytes) -> Manifest:
             for label, item in said
             if label.startswith(SOFT_BINDING)
             for block in maps_in(item, "blocks")
+            if not block.get("scope")  # a scope names a part of the image
         ),
         registration={name: text for name, text in registration.items() if isinstance(text, str)},
     )
@@ -143,22 +153,6 @@ def store_of(store: bytes, manifest: bytes) -> bytes:
     """Return a store like `store` that holds only the manifest with this content."""
     description = media_box(*next(jumbf.boxes(_inside(store))))
     return media_box(jumbf.SUPERBOX, description + media_box(jumbf.SUPERBOX, manifest))
-
-
-def read_image_codes(value: bytes) -> tuple[bytes, ...]:
-    """Return the units about a picture's look in a value of `FINGERPRINT`, which is one unit or several in a row.
-
-    Source: IEP-0020 of the ISCC Foundation. Units of other kinds and lengths are passed over.
-    """
-    found, at = [], 0
-    while at + UNIT_HEAD_BYTES <= len(value):
-        head = value[at : at + UNIT_HEAD_BYTES]
-        at += UNIT_HEAD_BYTES
-        size = 4 * ((head[1] & 0x0F) + 1)
-        if head == IMAGE_CODE and at + size <= len(value):
-            found.append(value[at : at + size])
-        at += size
-    return tuple(found)
 
 
 def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -281,10 +275,22 @@ def _in_media(data: bytes) -> Iterator[bytes]:
     """Yield what the boxes of an AVIF or HEIC file hold for C2PA: version, purpose and an offset stand before it."""
     for box in media_boxes(data):
         rest = box.content[_MEDIA_HEAD:]
-        if box.name == b"uuid" and box.begins(MEDIA_BOX) and rest[: len(MEDIA_PURPOSE)] == MEDIA_PURPOSE:
+        if (
+            box.name == b"uuid"
+            and box.begins(MEDIA_BOX)
+            and bytes(rest[: len(MEDIA_PURPOSE)]) == MEDIA_PURPOSE
+        ):
             yield bytes(rest[len(MEDIA_PURPOSE) + 8 :])
 
 
 _PLACES: Final[Mapping[Format | None, Callable[[bytes], Iterator[bytes]]]] = MappingProxyType(
-    {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff, GIF: _in_gif, AVIF: _in_media, HEIC: _in_media}
+    {
+        PNG: _in_png,
+        JPEG: _in_jpeg,
+        WEBP: _in_webp,
+        TIFF: _in_tiff,
+        GIF: _in_gif,
+        AVIF: _in_media,
+        HEIC: _in_media,
+    }
 )

@@ -1,71 +1,84 @@
-"""What the marks of a picture say, ours or not, in one small document.
+"""What the marks of an image say, ours or not, in one small document.
 
 Owns the choice of what matters of a manifest. What the manifests say in full is C2PA's own description of them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
-from ..pixels.picture import PictureUnreadable
-from .manifest import REGISTRATION
-from .source_type import SOURCES, read_source
+from ..errors import MarkError
+from ..files.formats import format_of
+from .facts import Certificate, ManifestFacts, Presence
+from .facts.reader import read_facts
+from .facts.trust import NO_TRUST, TrustLists
+from .manifest_store import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
 from .stores import Store, open_context, read_store
 
 
-def read_marks(data: bytes, *, roots: bytes = b"") -> dict[str, Any] | None:
-    """Return what a picture says of itself; None when it says nothing.
+def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
+    """Return what an image says of itself; None when it says nothing. `roots` are trusted beside `trust.signers`.
 
-    `manifest` is None without one; `source_field` is IPTC's Digital Source Type, None without one.
+    `manifest` is None without one; `source_field` is IPTC's Digital Source Type, None without one; `labels` name the
+    generators that left unsigned metadata.
 
     Raises:
-        MarkError: the bytes are no picture, or the manifest is damaged beyond reading.
+        MarkError: the bytes are no image, or the manifest is damaged beyond reading.
     """
-    store = read_store(data, open_context(roots=roots))
-    try:
-        field = read_source(data)
-    except PictureUnreadable:
-        if store is None:
-            raise
-        field = None  # the manifest can be read without a decoder for the picture
-    if store is None and field is None:
+    facts = read_facts(data, trust=TrustLists(signers=roots + trust.signers, time_stamps=trust.time_stamps))
+    presence = facts.manifest.presence
+    if presence is Presence.DAMAGED:
+        raise MarkError(facts.manifest.reason or "the image's manifest is damaged")
+    store = Store(content={})
+    if presence is Presence.PRESENT or format_of(data) is None:  # the library names the formats that it takes
+        with open_context() as context:
+            store = read_store(data, context) or store
+    if presence is Presence.NONE and facts.source_field is None and not facts.labels:
         return None
-    return {
-        "manifest": None if store is None else _summary(store),
-        "source_field": None if field is None else field.removeprefix(SOURCES),
-        "manifests": {} if store is None else store.content.get("manifests", {}),
+    return facts.as_json() | {
+        "manifest": None if presence is Presence.NONE else _summary(facts.manifest, store),
+        "manifests": store.content.get("manifests", {}),
     }
 
 
-def _summary(store: Store) -> dict[str, Any]:
-    active = store.active
+def _summary(facts: ManifestFacts, store: Store) -> dict[str, Any]:
+    active, step = store.active, facts.active
     signature = active.get("signature_info", {})
+    checks = facts.as_json()
     return {
-        "state": store.state,
-        "problems": list(store.problems),
-        "elsewhere": store.elsewhere,
+        "state": _state(facts),
+        "problems": checks["problems"],
+        "elsewhere": facts.address,
         "signer": signature.get("common_name"),
         "organisation": signature.get("issuer"),
         "time": signature.get("time"),
         "made_by": [str(item.get("name")) for item in active.get("claim_generator_info") or ()],
-        "sources": list(dict.fromkeys(_sources(store))),
-        "actions": [str(action.get("action")) for action in _actions(store)],
+        "sources": list(dict.fromkeys((*facts.sources, *(step.sources if step else ())))),
+        "actions": [
+            str(item.get("action")) for said in store.says(ACTIONS) for item in maps_in(said, "actions")
+        ],
         "registration": next(store.says(REGISTRATION), None),
-        "fingerprints": [item.get("alg") for item in store.says("c2pa.soft-binding")],
+        "fingerprints": [item.get("alg") for item in store.says(SOFT_BINDING)],
         "earlier": [
             {"title": item.get("title"), "has_manifest": "active_manifest" in item}
             for item in active.get("ingredients") or ()
         ],
+        **{
+            key: checks[key]
+            for key in ("image_unchanged", "origin", "origin_step", "origin_trusted", "steps")
+        },
+        **{
+            key: getattr(step, key, None)
+            for key in ("signature_valid", "certificate", "signer_trusted", "time_stamp")
+        },
     }
 
 
-def _actions(store: Store) -> Iterator[dict[str, Any]]:
-    for content in store.says("c2pa.actions"):
-        yield from (item for item in content.get("actions") or () if isinstance(item, dict))
-
-
-def _sources(store: Store) -> Iterator[str]:
-    for action in _actions(store):
-        if action.get("digitalSourceType"):
-            yield str(action["digitalSourceType"]).removeprefix(SOURCES)
+def _state(facts: ManifestFacts) -> str:
+    """Return `trusted`; `valid`, by a signer who is not trusted; `invalid`; or `elsewhere`."""
+    step = facts.active
+    if step is None:
+        return "elsewhere"
+    if facts.is_broken or not facts.is_well_formed or step.certificate is Certificate.REVOKED:
+        return "invalid"
+    return "trusted" if step.signer_trusted else "valid"

@@ -124,6 +124,10 @@ class NodeConfig:
     deep_reorg: int = _setting(
         6, whole(1, HEIGHT_MAX), "reorganisations of at least this many blocks raise the alarm"
     )
+    c2pa_trust: Path | None = _setting(None, PATH, "PEM file of authorities whose C2PA signers are trusted")
+    c2pa_tsa_trust: Path | None = _setting(
+        None, PATH, "PEM file of authorities that are trusted for C2PA time stamps only"
+    )
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "least important line logged"
     )
@@ -185,6 +189,22 @@ def load_config(
             "remove the line, or name the file with --config"
         )
     return NodeConfig(**{**values, **top, "data_dir": root})
+
+
+def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple[Path | None, Path | None]:
+    """Return the settings `c2pa_trust` and `c2pa_tsa_trust`, which commands share with the node; ConfigError."""
+    own = {
+        name: text
+        for name, text in environment.items()
+        if name == CONFIG_VARIABLE or name.startswith(f"{ENVIRONMENT_PREFIX}C2PA_")
+    }
+    is_default = not own.get(CONFIG_VARIABLE) and data_dir.config_file.exists()
+    config = load_config(
+        overrides={"data_dir": str(data_dir.root)},
+        environment=own,
+        config_file=data_dir.config_file if is_default else None,
+    )
+    return config.c2pa_trust, config.c2pa_tsa_trust
 
 
 def render_config(config: NodeConfig) -> str:

@@ -90,7 +90,9 @@ def find_origin(steps: Sequence[Step], index: int = 0) -> Stated:
     the file.
     """
     own = {kind: _stated(steps, index, kind) for kind in Origin}
-    earlier = [(step.relationship, find_origin(steps, at)) for at, step in enumerate(steps) if step.used_by == index]
+    earlier = [
+        (step.relationship, find_origin(steps, at)) for at, step in enumerate(steps) if step.used_by == index
+    ]
     parents = [stated for relationship, stated in earlier if relationship == PARENT]
     parts = [stated._replace(origin=Origin.COMPOSITE) for _, stated in earlier if stated.origin in _SYNTHETIC]
     camera = [stated for stated in (own[Origin.CAMERA], *parents) if stated.origin is Origin.CAMERA]
@@ -151,12 +153,14 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
     )
 
 
-def _action_sources(actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def _action_sources(
+    actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]
+) -> Iterator[str]:
     """Yield each action's source types. A template fills in for actions of its name that have none; `*` for all."""
     defaults = {str(item.get("action")): found[:1] for item in templates if (found := _source_types(item))}
     for action in actions:
         own = _source_types(action) + _source_types(action.get("parameters"))
-        yield from own or defaults.get(str(action.get("action"))) or defaults.get("*", ())
+        yield from own or defaults.get(str(action.get("action"))) or defaults.get("*") or []
 
 
 def _source_types(content: object) -> list[str]:

@@ -32,7 +32,9 @@ def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
         "claim_generator_info": software if isinstance(software, list) else [software],
         "assertions": [{"label": label, "data": item} for label, item in said],
         "ingredients": [
-            item | {"active_manifest": _manifest_of(item)} for label, item in said if label.startswith(INGREDIENT)
+            item | {"active_manifest": _manifest_of(item)}
+            for label, item in said
+            if label.startswith(INGREDIENT)
         ],
     }
     chain = read_signer_chain(manifest)
@@ -48,7 +50,7 @@ def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
     try:
         protected, unprotected, *_ = read_cose(_part(manifest, "c2pa.signature"))
         headers = {**unprotected, **(read_cose(protected) if protected else {})}
-        found = next((headers[key] for key in _X5CHAIN if key in headers), [])
+        found: Any = next((headers[key] for key in _X5CHAIN if key in headers), [])
         encoded = [found] if isinstance(found, bytes) else list(found)[:CERTIFICATES_MAX]
         return tuple(map(x509.load_der_x509_certificate, encoded))
     except (DecodeError, TypeError, ValueError, x509.InvalidVersion):

@@ -112,7 +112,9 @@ class _Reader:
         codes = _codes(checked)
         signature = checked.active.get("signature_info") or {}
         chain = read_signer_chain(self.manifests.get(label, b""))
-        certificate = next((state for code, state in _CERTIFICATES.items() if code in codes), Certificate.VALID)
+        certificate = next(
+            (state for code, state in _CERTIFICATES.items() if code in codes), Certificate.VALID
+        )
         if chain and certificate is Certificate.VALID and not is_for_claims(chain[0]):
             certificate = Certificate.UNSUITABLE
         is_valid = "claimSignature.validated" in codes and failures.isdisjoint(_CHANGED)
@@ -140,11 +142,15 @@ def _statuses(checked: Store, kind: str) -> list[dict[str, Any]]:
 
 def _codes(checked: Store) -> set[str]:
     """Return every code that was reported for the newest manifest itself."""
-    return {item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)}
+    return {
+        item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)
+    }
 
 
 def _is_unchanged(data: bytes, whole: Store, manifests: Mapping[str, bytes]) -> bool | None:
-    outcomes = {found[1] for code in (*_codes(whole), *whole.problems) if (found := _HARD_BINDING.fullmatch(code))}
+    outcomes = {
+        found[1] for code in (*_codes(whole), *whole.problems) if (found := _HARD_BINDING.fullmatch(code))
+    }
     if outcomes & {"mismatch", "unknownBox"}:
         # The library also reports a mismatch when the hash is right but leaves out more than the manifest, as that of
         # Truepic's camera leaves out the EXIF. That shows no change, and proves none absent.

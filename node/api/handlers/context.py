@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 from aiohttp import web
 
 from ....consensus.payloads import ImageBatch
+from ....media.marks.facts.trust import NO_TRUST, TrustLists
 from ...mempool import Tip
 from ...pictures.folders import ImageFolders
 from ...proofs.absence import AbsenceProver
@@ -73,6 +74,8 @@ class ApiConfig:
     """Who may change whom the node talks to; nobody by default."""
     register: Registrar | None = None
     """Makes batches of pictures that come without a statement; without it none are taken."""
+    trust_lists: TrustLists = NO_TRUST
+    """Whose signatures on the manifests of uploads are trusted."""
     objects: Path | None = None
     """Folder of images; without it the node holds none."""
     object_quota_bytes: int = OBJECT_QUOTA_BYTES

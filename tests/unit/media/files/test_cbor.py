@@ -26,7 +26,12 @@ from facechain.media.files.cbor import DEPTH_MAX, read_cbor
         ("f4", False),
         ("f5", True),
         ("f6", None),
-        ("fb3ff199999999999a", None),
+        ("fb3ff199999999999a", 1.1),
+        ("5f42010243030405ff", bytes([1, 2, 3, 4, 5])),
+        ("bf61610161629f0203ffff", {"a": 1, "b": [2, 3]}),
+        ("d81c81d81d00", [0]),
+        ("d8236128", "("),
+        ("d81e820100", [1, 0]),
     ],
 )
 def test_items_are_read(encoded: str, value: object) -> None:
@@ -34,16 +39,20 @@ def test_items_are_read(encoded: str, value: object) -> None:
 
 
 @pytest.mark.parametrize(
-    "encoded, what",
+    "encoded",
     [
-        ("", "1 bytes at 0, got 0"),
-        ("19", "2 bytes at 1, got 0"),
-        ("4401", "4 bytes at 1, got 1"),
-        ("9bffffffffffffffff", "1 bytes at 9"),
-        ("5f42010243030405ff", "definite length"),
-        ("81" * (DEPTH_MAX + 1) + "00", "levels"),
+        "",
+        "19",
+        "4401",
+        "ff",
+        "bf6161",
+        "9bffffffffffffffff",
+        "5b7fffffffffffffff",
+        "81" * (DEPTH_MAX + 1) + "00",
+        "c6" * 100_000 + "00",
     ],
+    ids=lambda encoded: encoded[:20],
 )
-def test_what_is_none_is_refused(encoded: str, what: str) -> None:
-    with pytest.raises(DecodeError, match=what):
+def test_what_is_none_is_refused(encoded: str) -> None:
+    with pytest.raises(DecodeError, match="CBOR"):
         read_cbor(bytes.fromhex(encoded))

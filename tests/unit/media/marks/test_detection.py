@@ -65,7 +65,7 @@ def test_without_the_library_a_manifest_is_read_and_not_believed() -> None:
     assert (told.finding, told.sure) == (Finding.MARKED, "low")
     assert "the signature was not checked" in told.text
     assert hear_unchecked(picture()) == hear_manifest("", signer="", sources=())
-    assert "damaged" in hear_unchecked(marked.replace(b"cbor\xa1", b"cbor\xff")).text
+    assert "damaged" in hear_unchecked(marked.replace(b"cbor\xa2", b"cbor\xff")).text
 
 
 @pytest.mark.parametrize(

@@ -79,6 +79,8 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         checkpoints = ["7:{HASH}"]
         max_reorg = 12
         deep_reorg = 3
+        c2pa_trust = "signers.pem"
+        c2pa_tsa_trust = "/stamps.pem"
         allow = ["10.0.0.0/8"]
         deny = ["{HASH}"]
         wire_version = 1
@@ -110,6 +112,8 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         checkpoints=(PinnedBlock(height=7, block_hash=bytes.fromhex(HASH)),),
         max_reorg=12,
         deep_reorg=3,
+        c2pa_trust=tmp_path / "etc" / "signers.pem",
+        c2pa_tsa_trust=Path("/stamps.pem"),
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,

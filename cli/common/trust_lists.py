@@ -1,0 +1,41 @@
+"""The options that name whose signatures and time stamps on C2PA manifests are trusted."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+_FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
+
+
+def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `--trust` and `--tsa-trust`, handed on as `trust_lists: TrustLists`.
+
+    The command has `--data-dir`, whose settings name the list of an option that is not given.
+    """
+
+    @wraps(command)
+    def run(*, trust: Path | None, tsa_trust: Path | None, **given: Any) -> object:
+        from ...media.marks.facts.trust import load_trust_lists
+        from ...node.settings.config import trust_list_files
+
+        signers, time_stamps = trust_list_files(given["data_dir"], os.environ)
+        return command(**given, trust_lists=load_trust_lists(trust or signers, tsa_trust or time_stamps))
+
+    with_time_stamps = click.option(
+        "--tsa-trust",
+        type=_FILE,
+        metavar="FILE",
+        help="Certificates, in PEM, of authorities that you trust for time stamps only.  [default: the setting c2pa_tsa_trust]",
+    )(run)
+    return click.option(
+        "--trust",
+        type=_FILE,
+        metavar="FILE",
+        help="Certificates, in PEM, of authorities whose signers you trust.  [default: the setting c2pa_trust]",
+    )(with_time_stamps)
