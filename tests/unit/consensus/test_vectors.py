@@ -127,6 +127,19 @@ def test_images(row: dict[str, Any]) -> None:
     assert tagged("facechain/pixels/v1", struct.pack(">II", width, height), rgb).hex() == row["pixel_hash"]
 
 
+@pytest.mark.parametrize("row", load("frames")["cases"], ids=lambda row: row["name"])
+def test_frames(row: dict[str, Any]) -> None:
+    hashes = []
+    for frame in row["frames"]:
+        samples = b"".join(value.to_bytes(frame["bits"] // 8) for pixel in frame["rgba"] for value in pixel)
+        hashes.append(sha(struct.pack(">IIB", row["width"], row["height"], frame["bits"]) + samples))
+    assert tagged("facechain/frames/v1", *hashes).hex() == row["pixel_hash"]
+    first = row["frames"][0]
+    high = [[value >> first["bits"] - 8 for value in pixel] for pixel in first["rgba"]]
+    on_white = bytes(255 - ((255 - value) * pixel[3] + 127) // 255 for pixel in high for value in pixel[:3])
+    assert on_white.hex() == row["on_white"]
+
+
 @pytest.mark.parametrize("row", load("records")["cases"])
 def test_records(row: dict[str, Any]) -> None:
     packed = bytes.fromhex(row["packed"])
