@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from io import BytesIO
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
 from ..media.files.archive import (
@@ -21,6 +20,7 @@ from ..media.files.archive import (
     list_members,
     open_zip,
 )
+from ..media.files.temporary import temporary_folder
 from .api.base.limits import RETRY_AFTER_SECONDS
 from .api.base.problems import RULE_STATUS, ApiProblem
 from .client.asynchronous import AsyncNodeClient
@@ -44,18 +44,18 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
     Raises:
         ApiProblem: says what the sender did wrong, or when to come again.
     """
-    with TemporaryDirectory(prefix="facechain-") as folder:
-        file = Path(folder, "images" + ARCHIVE_SUFFIX)
+    with temporary_folder() as folder:
+        file = folder / f"images{ARCHIVE_SUFFIX}"
         is_archive = content.startswith(ARCHIVE_STARTS)
         try:
             if is_archive:
                 await in_thread(_keep, content, file)
-            async with AsyncNodeClient(api, token=token, data_dir=Path(folder), patience_seconds=0) as client:
+            async with AsyncNodeClient(api, token=token, data_dir=folder, patience_seconds=0) as client:
                 receipt = await client.submit(
                     file if is_archive else [content], key=key, timeout_seconds=TIMEOUT_SECONDS
                 )
         except ClientError as error:
-            raise _problem(error, folder) from error
+            raise _problem(error, str(folder)) from error
     return receipt.to_json()
 
 

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from ..consensus.params import Genesis
+from ..media.files.writing import Durability, write_file
 from .allocator import give_memory_back
 from .api.base.port import Registrar
 from .descriptors import raise_limit
@@ -70,9 +71,7 @@ def _write_run_file(path: Path, node: Node, started: asyncio.Future[Addresses]) 
             "network_id": node.chain.network_id.hex(),
         }
     )
-    scratch = path.with_suffix(".json.new")
     try:
-        scratch.write_text(text + "\n", encoding="utf-8")
-        scratch.replace(path)
+        write_file(path, f"{text}\n".encode(), durability=Durability.NONE)
     except OSError as error:
         _log.error("%s: expected a file that can be written, got %s; free disk space", path, error.strerror)

@@ -16,6 +16,7 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import Any, Final, Self
 
+from ...media.files.writing import Durability, write_file
 from ...node.settings.data_dir import DataDir
 from ..errors import NotFoundError, UsageError
 from .process import ProcessId
@@ -152,15 +153,8 @@ class NetworkRecord:
             "owner": None if self.owner is None else asdict(self.owner),
             "witness": None if self.witness is None else asdict(self.witness),
         }
-        scratch = self.root / f".{RECORD_FILE}.{os.getpid()}"
-        scratch.write_text(json.dumps(content, indent=2) + "\n", encoding="utf-8")
-        if not first:
-            scratch.replace(self.root / RECORD_FILE)
-            return
-        try:
-            os.link(scratch, self.root / RECORD_FILE)
-        finally:
-            scratch.unlink()
+        text = json.dumps(content, indent=2) + "\n"
+        write_file(self.root / RECORD_FILE, text.encode(), durability=Durability.NONE, replace=not first)
 
     @classmethod
     def load(cls, root: Path) -> Self:

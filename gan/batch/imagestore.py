@@ -4,7 +4,7 @@ Object names are SHA-256 in hex; layout `HEX[0:2]/HEX`. What is read is hashed b
 believed.
 """
 
-# ruff: noqa: PTH103, PTH105, PTH108, PTH112, PTH116, PTH120, PTH123 - paths as objects would double the time of a small image
+# ruff: noqa: PTH103, PTH112, PTH116, PTH120 - paths as objects would double the time of a small image
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import os
 import secrets
 from typing import Any, Final
 
+from ...media.files.writing import Durability, write_file
 from ..errors import MissingPackageError, StoreError
 
 HASH_BYTES = 32
@@ -150,15 +151,7 @@ def _write_here(final: str, data: bytes) -> None:
     folder = os.path.dirname(final)
     if not os.path.isdir(folder):
         os.makedirs(folder, exist_ok=True)
-    temporary = _beside(final)
-    try:
-        with open(temporary, "xb") as file:
-            file.write(data)
-        os.replace(temporary, final)
-    except BaseException:
-        with contextlib.suppress(OSError):
-            os.unlink(temporary)
-        raise
+    write_file(final, data, durability=Durability.NONE)
 
 
 def _beside(final: str) -> str:

@@ -1,20 +1,101 @@
-"""Writes a file whole or not at all."""
+"""Writes a file whole or not at all: under a temporary name first, which `temporary` cleans up after a kill."""
+
+# ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from enum import IntEnum
 from pathlib import Path
+
+from .temporary import is_temporary, temporary_file, temporary_folder
+
+
+class Durability(IntEnum):
+    """What is certain after a power cut."""
+
+    NONE = 0
+    """Nothing: for caches, and for files that are checked when they are read."""
+    CONTENT = 1
+    """The name leads to the old file or to the whole new one."""
+    NAME = 2
+    """The name leads to the whole new file."""
 
 
 def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
-    """Call `write` on a temporary sibling of `path`, sync it, and rename it into place."""
+    """Call `write` on a temporary path, sync the file, and rename it to `path`. Missing folders are made."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.{os.getpid()}.tmp")
-    try:
+    with staged(path) as temporary:
         write(temporary)
+
+
+@contextmanager
+def staged(path: Path) -> Iterator[Path]:
+    """Yield a temporary path, for writers that need one. If the block ends well, that file is synced and becomes `path`."""
+    with _naming(path), temporary_folder(path.parent) as folder:
+        temporary = folder / path.name
+        yield temporary
         with temporary.open("rb") as file:
             os.fsync(file.fileno())
         temporary.replace(path)
+
+
+def write_file(
+    path: Path | str,
+    content: bytes,
+    *,
+    mode: int = 0o666,
+    durability: Durability = Durability.CONTENT,
+    replace: bool = True,
+    modified_s: int | None = None,
+) -> None:
+    """Write bytes atomically into a folder that exists.
+
+    Args:
+        path: the file.
+        content: all of its bytes.
+        mode: its permissions, less the umask. It has no wider ones at any time.
+        durability: what is synced.
+        replace: False leaves an existing file as it is and raises FileExistsError.
+        modified_s: its modification time in Unix seconds, in place of the present.
+    """
+    folder = os.path.dirname(path) or "."
+    try:
+        with temporary_file(folder, mode=mode) as (temporary, descriptor):
+            written = 0
+            while written < len(content):  # a disk that gets full takes a part first
+                written += os.write(descriptor, memoryview(content)[written:])
+            if modified_s is not None:
+                os.utime(descriptor, (modified_s, modified_s))
+            if durability >= Durability.CONTENT:
+                os.fsync(descriptor)
+            if replace:
+                os.replace(temporary, path)
+            else:
+                os.link(temporary, path)  # unlike a rename, it never takes the place of a file
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path)) from error
+    if durability >= Durability.NAME:
+        sync_folder(Path(folder))
+
+
+def sync_folder(folder: Path) -> None:
+    """Make new names and renames in a folder durable."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
     finally:
-        temporary.unlink(missing_ok=True)
+        os.close(descriptor)
+
+
+@contextmanager
+def _naming(path: Path) -> Iterator[None]:
+    """Let an error about a temporary file name the file that was to be written."""
+    try:
+        yield
+    except OSError as error:
+        if is_temporary(str(error.filename)):
+            raise OSError(error.errno, error.strerror, str(path)) from error
+        raise

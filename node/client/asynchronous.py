@@ -12,9 +12,9 @@ from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
+from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
 from .auditing.asked import each_asked, read_digest
 from .auditing.audit import Audit, audit_hash, audit_image
@@ -214,7 +214,7 @@ class AsyncNodeClient:
     def _folder(self) -> Path:
         """Return a folder that goes with this client."""
         if self._scratch is None:
-            self._scratch = Path(self._open.enter_context(TemporaryDirectory(prefix="facechain-")))
+            self._scratch = self._open.enter_context(temporary_folder())
         return self._scratch
 
     async def submit(

@@ -4,10 +4,11 @@ Owns creation without overwriting and the check of modes on reading. What the fi
 """
 
 import os
-import secrets
 import stat
 from pathlib import Path
 from typing import Final
+
+from ...media.files.writing import Durability, write_file
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
@@ -43,19 +44,8 @@ def make_private_directory(path: Path) -> None:
 
 
 def create_private_file(path: Path, content: bytes) -> None:
-    """Write a new file of mode 0600 durably; FileExistsError when `path` is taken, which stays as it is.
-
-    A hard link gives the finished file its name: unlike a rename, it never replaces what has that name.
-    """
-    scratch = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
-    try:
-        _write_new(scratch, content)
-        os.link(scratch, path)
-    except OSError as error:  # which names the scratch file
-        raise OSError(error.errno, error.strerror, str(path)) from error
-    finally:
-        scratch.unlink(missing_ok=True)
-    _sync_directory(path.parent)
+    """Write a new file of mode 0600 durably; FileExistsError when `path` is taken, which stays as it is."""
+    write_file(path, content, mode=FILE_MODE, durability=Durability.NAME, replace=False)
 
 
 def read_private_file(path: Path, *, max_bytes: int) -> bytes:
@@ -65,22 +55,6 @@ def read_private_file(path: Path, *, max_bytes: int) -> bytes:
         return file.read(max_bytes + 1)
 
 
-def _write_new(path: Path, content: bytes) -> None:
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, FILE_MODE)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-
-
 def _check_mode(path: Path, mode: int, wanted: int) -> None:
     if stat.S_IMODE(mode) & OPEN_TO_OTHERS:
         raise TooOpen(path, stat.S_IMODE(mode), wanted)
-
-
-def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -12,6 +12,7 @@ import shutil
 from dataclasses import dataclass
 from pathlib import Path
 
+from ...media.files.writing import sync_folder
 from ..blocks.index import TIP_KEY
 from ..settings.data_dir import DataDir
 from ..store.lmdb_file import DATA_NAME, find_damage
@@ -19,7 +20,7 @@ from ..store.schema import Table, height_key
 from .damage import MaintenanceRefused, StoreDamage
 from .offline import ReadOnlyStore, require_store
 from .progress import Progress, silent
-from .replace import require_room, sync_file, sync_folder
+from .replace import require_room, sync_file
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,7 +5,6 @@ Owns the file. Nothing in it is durable, and its size is bounded by the disk, no
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -13,6 +12,7 @@ from typing import Final
 import lmdb
 
 from ...consensus.base.kv import Bucket, Delta
+from ...media.files.temporary import temporary_folder
 from ..store.lmdb_store import NEW_FORMAT
 
 MAP_BYTES: Final = 1 << 38
@@ -54,9 +54,14 @@ class ScratchState:
 def scratch_state() -> Iterator[ScratchState]:
     """Open an empty state, removed at the end."""
     with (
-        tempfile.TemporaryDirectory(prefix="facechain-state-") as folder,
+        temporary_folder() as folder,
         lmdb.Environment(
-            folder, map_size=MAP_BYTES, max_dbs=len(Bucket), sync=False, lock=False, lib_version=NEW_FORMAT
+            str(folder),
+            map_size=MAP_BYTES,
+            max_dbs=len(Bucket),
+            sync=False,
+            lock=False,
+            lib_version=NEW_FORMAT,
         ) as environment,
     ):
         databases = {str(bucket): environment.open_db(bucket.encode()) for bucket in Bucket}

@@ -28,6 +28,7 @@ from ...consensus.kinds import SEALING_ROLE
 from ...consensus.params import Genesis
 from ...consensus.state import TREES, StateView, state_root, sub_roots
 from ...consensus.validation import check_body, check_header, check_seal
+from ...media.files.writing import staged
 from ..blocks.block_store import write_parts
 from ..blocks.index import BODY_DECODE_BYTES_MAX, TIP_KEY, block_rows, write_index, write_rows
 from ..store.lmdb_file import DATA_NAME
@@ -70,10 +71,9 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
 
     Works beside a running node. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
     """
-    partial = out.with_name(out.name + ".partial")
     if out.exists():
         raise MaintenanceRefused(f"{out}: expected a new file, got one that exists; choose another name")
-    try:
+    with staged(out) as partial:
         with ReadOnlyStore.open(folder) as store, store.read() as reader, partial.open("wb") as file:
             height = reader.count(Table.ACTIVE) - 1
             hashes = [value for _, value in reader.scan(Table.ACTIVE)]
@@ -99,9 +99,6 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
             writer.end()
         progress("bodies", height, height)
         sync_file(partial)
-        partial.replace(out)
-    finally:
-        partial.unlink(missing_ok=True)
     return Snapshot(
         network=Genesis.decode(genesis).network_id,
         height=height,

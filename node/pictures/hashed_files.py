@@ -4,19 +4,19 @@ Owns the layout, and that a file is there whole or not at all. What may be in it
 Calls do file I/O; make them in an executor.
 """
 
-# ruff: noqa: PTH105, PTH108, PTH110, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
+# ruff: noqa: PTH108, PTH110, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
 
 from __future__ import annotations
 
 import os
-import secrets
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from itertools import count
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from ...consensus.base.hashing import HASH_BYTES, sha256
+from ...media.files.writing import Durability, write_file
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666
@@ -24,15 +24,10 @@ FILE_MODE: Final = 0o666
 
 NAME_CHARACTERS: Final = 2 * HASH_BYTES
 
-NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 
 LISTED_FROM: Final = 10_000
 """Files that are asked after at once, from which a list of each sub-folder is sooner read than they are looked up. Peers
 cannot ask after so many (`MAX_FILES_LISTED`): a list takes the longer, the more there are."""
-
-_OWN: Final = secrets.token_hex(4)
-_NUMBERS: Final = count()
-"""Unfinished files have names that no other process gives, nor another thread of this one."""
 
 
 class HashedFiles:
@@ -105,29 +100,9 @@ class HashedFiles:
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
         """Write a file, dated `time_s` if given (Unix seconds). It is a cache and needs no sync."""
         path = self.path(digest)
-        folder, _, name = path.rpartition("/")
-        scratch = f"{folder}/.{name}.{_OWN}{next(_NUMBERS)}"
+        write = partial(write_file, path, data, mode=FILE_MODE, durability=Durability.NONE, modified_s=time_s)
         try:
-            try:
-                descriptor = os.open(scratch, NEW_FILE, FILE_MODE)
-            except FileNotFoundError:  # the first image of its sub-folder
-                Path(folder).mkdir(FOLDER_MODE, parents=True, exist_ok=True)
-                descriptor = os.open(scratch, NEW_FILE, FILE_MODE)
-            try:
-                _write_whole(descriptor, data)
-            finally:
-                os.close(descriptor)
-            if time_s is not None:
-                os.utime(scratch, (time_s, time_s))
-            os.replace(scratch, path)
-        except BaseException:
-            with suppress(FileNotFoundError):
-                os.unlink(scratch)
-            raise
-
-
-def _write_whole(descriptor: int, data: bytes) -> None:
-    """Write everything; a disk that gets full takes a part first."""
-    written = os.write(descriptor, data)
-    while written < len(data):
-        written += os.write(descriptor, memoryview(data)[written:])
+            write()
+        except FileNotFoundError:  # the first image of its sub-folder
+            Path(path).parent.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+            write()

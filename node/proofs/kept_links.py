@@ -5,7 +5,7 @@ Owns the file. What is read from it is checked like links from a stranger, so da
 
 from __future__ import annotations
 
-import secrets
+from contextlib import suppress
 from pathlib import Path
 
 from ...consensus.audit.checkpoint_chain import MAX_KEYS, MAX_LINK_BYTES, MAX_LINKS, Board, Link
@@ -13,6 +13,7 @@ from ...consensus.base.encoding import as_array, as_bytes, as_list, pack, unpack
 from ...consensus.base.errors import ConsensusError
 from ...consensus.base.hashing import HASH_BYTES
 from ...consensus.params import Genesis
+from ...media.files.writing import Durability, write_file
 
 Kept = dict[tuple[bytes, Board], Link]
 """By the block's hash and the administrators whose votes count."""
@@ -38,9 +39,5 @@ def read_links(path: Path, genesis: Genesis) -> Kept:
 def write_links(path: Path, links: Kept) -> None:
     """Keep links, in place of what was there. A disk that is full keeps none."""
     items = [[known.encode(), link.encode()] for (_, known), link in links.items()]
-    scratch = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    try:
-        scratch.write_bytes(pack(items))
-        scratch.replace(path)
-    except OSError:
-        scratch.unlink(missing_ok=True)
+    with suppress(OSError):
+        write_file(path, pack(items), durability=Durability.NONE)

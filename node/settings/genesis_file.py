@@ -6,7 +6,6 @@ refused), and a complete genesis always went through `check_genesis`.
 """
 
 import json
-import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -30,6 +29,7 @@ from ...consensus.params import (
     check_params_of_version,
     version_of_draft,
 )
+from ...media.files.writing import write_file
 from .text_files import decode_text, unreadable_byte
 
 FORMAT: Final = "facechain-genesis"
@@ -228,21 +228,7 @@ def read_genesis(path: Path) -> Genesis:
 
 def write_document(path: Path, document: GenesisDocument, *, replace_existing: bool = False) -> None:
     """Write a genesis file whole or not at all; FileExistsError when it is there and must not be replaced."""
-    scratch = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
-        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-            file.write(document.encode())
-            file.flush()
-            os.fsync(file.fileno())
-        if replace_existing:
-            scratch.replace(path)
-        else:
-            os.link(scratch, path)
-    except OSError as error:  # which names the scratch file
-        raise OSError(error.errno, error.strerror, str(path)) from error
-    finally:
-        scratch.unlink(missing_ok=True)
+    write_file(path, document.encode().encode(), mode=FILE_MODE, replace=replace_existing)
 
 
 def params_to_json(params: Params) -> dict[str, int | str]:

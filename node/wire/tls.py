@@ -6,9 +6,7 @@ The certificate names nobody: clients do not validate it, the handshake binds th
 from __future__ import annotations
 
 import datetime as dt
-import os
 import ssl
-import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -19,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from ...consensus.base.hashing import sha256
+from ...media.files.writing import write_file
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
 """Name of the file in the data directory; private key and certificate in one, so that they are always a pair."""
@@ -110,14 +109,4 @@ def _make_pem() -> bytes:
 def _write_private(path: Path, content: bytes) -> None:
     """Write a file of mode 0600 so that it is there whole or not at all."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")  # mode 0600 by definition
-    temporary = Path(name)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise
+    write_file(path, content, mode=0o600)

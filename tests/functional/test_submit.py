@@ -9,6 +9,7 @@ import pytest
 from PIL import Image
 
 from facechain.cli.main import run
+from facechain.media.files import writing
 from facechain.node.client import NodeClient, UnreachableError
 from facechain.node.client.base.api import NodeApi
 from facechain.node.client.batch.folder import read_batch
@@ -214,7 +215,8 @@ class Fuse:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.left, self.is_set = 0, False
         self._wrap(monkeypatch, outbox, "write_durably")
-        self._wrap(monkeypatch, outbox, "_sync")
+        self._wrap(monkeypatch, outbox, "sync_folder")
+        self._wrap(monkeypatch, writing, "sync_folder")
         request = NodeApi._request
 
         async def fused(client: NodeApi, *arguments: Any, **options: Any) -> Any:

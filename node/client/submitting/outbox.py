@@ -17,8 +17,6 @@ from __future__ import annotations
 import fcntl
 import json
 import os
-import secrets
-import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
@@ -26,6 +24,8 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from ....media.files.temporary import temporary_folder
+from ....media.files.writing import Durability, sync_folder, write_file
 from ..base.errors import CheckFailedError, RefusedError
 
 if TYPE_CHECKING:
@@ -167,14 +167,14 @@ class Outbox:
         group = Group(self.root / "groups" / _name(draft, records))
         if group.exists:
             return group
-        scratch = group.path.with_name(f".{group.path.name}.{secrets.token_hex(4)}")
-        scratch.mkdir(mode=PRIVATE_MODE, parents=True)
-        write_durably(scratch / "records.bin", records.packed)
-        if draft.public:
-            write_durably(scratch / "looks.bin", b"".join(looks))
-        write_durably(scratch / "batch.json", _encode(draft.to_json()))
-        scratch.rename(group.path)
-        _sync(group.path.parent)
+        group.path.parent.mkdir(parents=True, exist_ok=True)
+        with temporary_folder(group.path.parent) as scratch:
+            write_durably(scratch / "records.bin", records.packed)
+            if draft.public:
+                write_durably(scratch / "looks.bin", b"".join(looks))
+            write_durably(scratch / "batch.json", _encode(draft.to_json()))
+            scratch.rename(group.path)
+        sync_folder(group.path.parent)
         return group
 
     def groups(self) -> tuple[Group, ...]:
@@ -280,11 +280,10 @@ class Group:
 
     def drop(self) -> None:
         """Remove the group, whole or not at all; RefusedError while a command works on it."""
-        with self.locked():
-            gone = self.path.with_name(f".{self.path.name}.{secrets.token_hex(4)}")
-            self.path.rename(gone)
-        _sync(gone.parent)
-        shutil.rmtree(gone)
+        with temporary_folder(self.path.parent) as gone:
+            with self.locked():
+                self.path.rename(gone / self.path.name)
+            sync_folder(self.path.parent)
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -311,28 +310,7 @@ class Group:
 def write_durably(path: Path, content: bytes) -> None:
     """Put a file in place, whole and synced, or leave what was there."""
     path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
-    scratch = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
-    try:
-        descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        scratch.rename(path)
-    except OSError as error:
-        # A write that fails names no file, and nobody looks for a scratch file.
-        raise OSError(error.errno, error.strerror, str(path)) from error
-    finally:
-        scratch.unlink(missing_ok=True)
-    _sync(path.parent)
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    write_file(path, content, mode=0o600, durability=Durability.NAME)
 
 
 def _encode(content: dict[str, Any]) -> bytes:

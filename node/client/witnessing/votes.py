@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
+from ....media.files.writing import sync_folder
 from ..base.answers import AnswerError, Fields
 from ..base.errors import CheckFailedError
 
@@ -122,15 +123,6 @@ class VoteFile:
         self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         with self.path.open("a+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            _sync(self.path.parent)
+            sync_folder(self.path.parent)
             file.seek(0)
             yield Votes(file, str(self.path))
-
-
-def _sync(folder: Path) -> None:
-    """Make a new file's name durable."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
