@@ -21,8 +21,9 @@ def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
 
 def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:
     """Return the client that a command's options describe; use it in a `with` statement."""
+    from ...node.client.base.http import COMMAND_PATIENCE_SECONDS
     from ...node.client.synchronous import NodeClient
 
     trusted = trusted_network(trust_network, data_dir)
     network = None if trusted is None else trusted.hex()
-    return NodeClient(api, network=network, data_dir=data_dir.root, patience_seconds=0)
+    return NodeClient(api, network=network, data_dir=data_dir.root, patience_seconds=COMMAND_PATIENCE_SECONDS)

@@ -6,7 +6,6 @@ Owns the reading of the status. What it means for the answer is the judgement of
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from ..base.answers import Fields
 
@@ -23,7 +22,7 @@ async def search_of(client: NodeApi) -> Search:
     fields = Fields.of("status", status.content)
     clock = {} if fields.is_null("clock") else Fields.of("clock", status.content["clock"]).content
     return Search(
-        asked=_without_password(client.api),
+        asked=client.api,
         network_name="".join(item if item.isprintable() else "?" for item in status.name),
         network_id=status.network_id,
         height=status.height,
@@ -34,8 +33,3 @@ async def search_of(client: NodeApi) -> Search:
         pruned_below=fields.optional_number("pruned_below") or 0,
         clock_trouble=" ".join(str(clock.get("reason") or "").split()),
     )
-
-
-def _without_password(address: str) -> str:
-    parts = urlsplit(address)
-    return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl()

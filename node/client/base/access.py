@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
 from .api import NodeApi
-from .http import ADMIN_TOKEN_VARIABLE, TOKEN_VARIABLE
+from .http import ADMIN_TOKEN_VARIABLE, COMMAND_PATIENCE_SECONDS, TOKEN_VARIABLE
 
 if TYPE_CHECKING:
     from ...settings.data_dir import DataDir
@@ -50,7 +50,7 @@ def ask_node(
 
     async def run() -> Result:
         token = admin_token(data_dir) if as_admin else api_token(data_dir)
-        async with NodeApi(api, token=token) as client:
+        async with NodeApi(api, token=token, proxy_patience_seconds=COMMAND_PATIENCE_SECONDS) as client:
             return await action(client)
 
     return asyncio.run(run())

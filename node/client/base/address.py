@@ -1,5 +1,6 @@
 """Where a node's API is."""
 
+import re
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -22,5 +23,14 @@ def base_url(api: str) -> str:
     except ValueError:
         good = False
     if not good:
-        raise UsageError("address of the node", expected="a URL such as http://127.0.0.1:7441", got=repr(api))
+        # A password with an unescaped slash is one way to get here, so hide all that could be one.
+        shown = re.sub(r"^(\w+:/+)?.*@", r"\1", api, flags=re.DOTALL)
+        raise UsageError(
+            "address of the node", expected="a URL such as http://127.0.0.1:7441", got=repr(shown)
+        )
     return text.rstrip("/")
+
+
+def without_credentials(url: str) -> str:
+    """Return a URL without its user name and password, for messages and reports."""
+    return re.sub(r"(?<=//)[^/]*@", "", url, count=1)

@@ -11,11 +11,12 @@ import json
 import os
 import re
 import ssl
+import time
 from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, aclosing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, Self
 
-from .address import base_url
+from .address import base_url, without_credentials
 from .answers import AnswerError
 from .errors import ClientError, NotFoundError, RefusedError, UnreachableError
 
@@ -31,15 +32,22 @@ EVENT_SECONDS: Final = 45.0
 """A node that sends nothing on an event stream for so long is gone: it says every 15 s that it is there."""
 RETRY_SECONDS_MIN: Final = 0.5
 """A node that asks to come again at once is given this long."""
+COMMAND_PATIENCE_SECONDS: Final = 10.0
+"""How long a command repeats a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
 MAX_LINE_BYTES: Final = 2**16
 """Of an answer that has no end."""
 GOT_BYTES: Final = 40
 """Of an answer that is not what was asked for, this much is shown."""
+LOCATION_CHARACTERS: Final = 200
+"""Of the target of a redirect, this much is shown."""
 OCTETS: Final = "application/octet-stream"
 
 _ERROR_NUMBER: Final = re.compile(r"\[Errno (\d+)\]")
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
+_BUSY: Final = frozenset({_TOO_MANY, 502, _UNAVAILABLE, 504})
+"""What a reverse proxy answers while it limits requests or cannot reach the node."""
+_PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
 
 
 class NodeRefused(RefusedError):
@@ -62,6 +70,19 @@ class NodeBusy(UnreachableError):
         self.retry_after_seconds = retry_after_seconds
 
 
+class ProxyBusy(NodeBusy):
+    """A reverse proxy limits requests, or cannot reach the node."""
+
+
+class NotANode(UnreachableError, AnswerError):
+    """Another server, such as a reverse proxy, redirected or refused the request. That says nothing about an image."""
+
+    def __init__(self, request: str, *, status: int, advice: str) -> None:
+        """`request` is the method and the URL."""
+        super().__init__(request, expected="an answer of a facechain node", got=f"status {status}")
+        self.advice = advice
+
+
 class Connection:
     """Requests to one node; an asynchronous context manager. Safe to use from many tasks, and to cancel."""
 
@@ -72,21 +93,26 @@ class Connection:
         token: str | None = None,
         request_seconds: float = REQUEST_SECONDS,
         patience_seconds: float = 0.0,
+        proxy_patience_seconds: float = 0.0,
     ) -> None:
         """`api` is the base URL; UsageError when it is none.
 
         `patience_seconds`: how long a request is repeated while the node says when to come again.
+        `proxy_patience_seconds`: the same for a reverse proxy in front of the node, if that is longer.
         """
-        self.api = base_url(api)
+        self._url = base_url(api)
+        self.api = without_credentials(self._url)
+        """The base URL, safe to print."""
         self._token = token
         self._request_seconds = request_seconds
         self._patience_seconds = patience_seconds
+        self._proxy_patience_seconds = max(patience_seconds, proxy_patience_seconds)
         self._transport: Transport | None = None
 
     async def __aenter__(self) -> Self:
         from .transport import Transport
 
-        self._transport = Transport(self.api, connect_seconds=CONNECT_SECONDS)
+        self._transport = Transport(self._url, connect_seconds=CONNECT_SECONDS)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -150,7 +176,7 @@ class Connection:
         """Return the JSON of an answer, or its bytes when `octets` are asked for."""
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock = asyncio.get_running_loop().time
-        deadline = clock() + self._patience_seconds
+        started = clock()
         while True:
             try:
                 with self._named_trouble():
@@ -167,7 +193,10 @@ class Connection:
                 if error.retry_after_seconds is None:
                     raise
                 seconds = max(error.retry_after_seconds, RETRY_SECONDS_MIN)
-                if clock() + seconds > deadline:
+                patience = (
+                    self._proxy_patience_seconds if isinstance(error, ProxyBusy) else self._patience_seconds
+                )
+                if clock() + seconds > started + patience:
                     raise
             await asyncio.sleep(seconds)
 
@@ -220,7 +249,7 @@ class Connection:
                 f"node at {self.api}",
                 expected="an answer",
                 got=_reason(error),
-                advice="start the node or check the address",
+                advice="start the node or check the address" + _proxy_note(),
             ) from error
 
 
@@ -260,7 +289,7 @@ def _refusal(request: str, status: int, headers: Mapping[str, str], content: byt
     value = _parsed(content)
     error = value.get("error") if isinstance(value, dict) else None
     if not isinstance(error, dict):
-        return AnswerError(request, expected="an answer of a facechain node", got=f"status {status}")
+        return _foreign_refusal(request, status, headers)
     code, message = str(error.get("code")), str(error.get("message"))
     parts = {name: error[name] for name in ("expected", "got") if error.get(name) is not None}
     if parts and "expected" not in message:
@@ -272,18 +301,42 @@ def _refusal(request: str, status: int, headers: Mapping[str, str], content: byt
         return RefusedError(f"{code}: {message}", advice=f"give the node's {what}, or its data directory")
     if status == _NOT_FOUND:
         return NotFoundError(f"{code}: {message}")
-    seconds = _retry_after(headers)
+    seconds = _retry_after(status, headers)
     if status == _UNAVAILABLE:
         return NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
-    if status == _TOO_MANY and seconds is None:
-        seconds = 1.0
     return NodeRefused(code, message, retry_after_seconds=seconds)
 
 
-def _retry_after(headers: Mapping[str, str]) -> float | None:
-    """Return the seconds that a node asks for; it never names a date."""
+def _foreign_refusal(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
+    """Return the error for a refusal that no node wrote."""
+    if status in _BUSY:
+        message = f"{request}: a server in front of the node answered with status {status}"
+        return ProxyBusy(message, retry_after_seconds=_retry_after(status, headers))
+    advice = "check the address, and the configuration of any reverse proxy in front of the node"
+    if 300 <= status < 400 and "Location" in headers:
+        target = without_credentials(headers["Location"])[:LOCATION_CHARACTERS]
+        advice = f"redirects are not followed; if you trust {target!r}, name the node by its address there"
+    return NotANode(request, status=status, advice=advice)
+
+
+def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
+    """Return the seconds to wait before asking again. `Retry-After` holds seconds or a date (RFC 9110, 10.2.3)."""
     text = headers.get("Retry-After", "")
-    return float(text) if text.isascii() and text.isdigit() else None
+    if text.isascii() and text.isdigit():
+        return float(text)
+    if text:
+        from email.utils import mktime_tz, parsedate_tz
+
+        with suppress(ValueError, OverflowError):
+            if (date := parsedate_tz(text)) is not None:
+                return max(0.0, mktime_tz(date) - time.time())
+    return 1.0 if status == _TOO_MANY else None
+
+
+def _proxy_note() -> str:
+    """Return a note for users who may expect a forward proxy to be used. A variable's value may hold a password."""
+    names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
+    return f"; proxy variables are not supported, so {', '.join(names)} had no effect" if names else ""
 
 
 def _reason(error: Exception) -> str:
