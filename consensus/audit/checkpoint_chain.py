@@ -181,6 +181,14 @@ def check_links(genesis: Genesis, links: Sequence[Link]) -> frozenset[bytes]:
     return known.keys
 
 
+class MissingLinks(ProofError):
+    """Links are valid from the genesis, but do not show that the administrators remembered since agree.
+
+    An honest proof that skips a change of administrators looks the same as one forged by retired administrators. Such
+    links contradict nothing, and vouch for nothing.
+    """
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SeenLink:
     """The newest link of a network that somebody verified, to be remembered for the next time."""
@@ -217,12 +225,12 @@ class SeenLink:
         """Return what to remember after seeing more links that :func:`check_links` has accepted.
 
         Raises:
-            ProofError: they contradict this one: another block at its height, or one above it that no quorum of the
-                administrators after this one vouches for.
+            ProofError: they contradict this one: they are of another network, or have another block at its height.
+            MissingLinks: they end above it, and no quorums lead from the administrators after this one to their end.
         """
         if genesis.network_id != self.network_id:
             raise ProofError("network", expected=self.network_id.hex(), got=genesis.network_id.hex())
-        newest = self
+        newest, lacking = self, None
         for link in links:
             if link.sealed.height == self.height and link.sealed.hash != self.block_hash:
                 raise ProofError(
@@ -231,8 +239,14 @@ class SeenLink:
                     got=link.sealed.hash.hex(),
                 )
             if link.sealed.height > self.height:
-                link.check_quorum(genesis, newest.administrators, newest.quorum)
-                newest = self.of(genesis, link)
+                try:
+                    link.check_quorum(genesis, newest.administrators, newest.quorum)
+                except ProofError as error:
+                    lacking = error  # a later link may still have their votes
+                else:
+                    newest, lacking = self.of(genesis, link), None
+        if lacking is not None:
+            raise MissingLinks(lacking.what, expected=lacking.expected, got=lacking.got)
         return newest
 
     def age_ms(self, now_ms: int) -> int:

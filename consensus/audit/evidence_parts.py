@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 
 from ..base import merkle
 from ..base.errors import DecodeError, ProofError
@@ -18,7 +19,7 @@ from ..retarget import fixed_bits
 from ..statement import Statement
 from ..upgrade import SUPPORTED_VERSIONS
 from ..work import bits_to_target, meets_target
-from .checkpoint_chain import Link, SeenLink, check_links
+from .checkpoint_chain import Link, MissingLinks, SeenLink, check_links
 from .evidence import StatementProof
 from .light import LightClient
 from .state_proof import EntryProof, check_role_entry
@@ -86,7 +87,7 @@ def check_producer(
 def check_linked(
     genesis: Genesis, links: Sequence[Link], anchor: SealedHeader, seen: SeenLink | None
 ) -> None:
-    """Check that links, if there are any, lead to the anchor, and agree with the link seen before.
+    """Check that links, if there are any, lead to the anchor, and do not contradict the link seen before.
 
     Raises:
         ProofError, RuleViolation, DecodeError: a link does not hold.
@@ -99,7 +100,8 @@ def check_linked(
             "last link", expected=f"the tip {anchor.hash.hex()}", got=links[-1].sealed.hash.hex()
         )
     if seen is not None:
-        seen.accept(genesis, links)
+        with suppress(MissingLinks):  # no contradiction; the judgement does not let such links vouch
+            seen.accept(genesis, links)
 
 
 def confirm(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:

@@ -28,7 +28,7 @@ from .evidence_parts import (
     check_sealed,
     confirm,
 )
-from .judgement import Own, Result, Voucher, newest_link, voucher_of
+from .judgement import Own, Result, Voucher, links_vouch, newest_link, voucher_of
 from .proofs import Row, Status, Verdict, walk_layers
 from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 
@@ -68,7 +68,7 @@ def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = Non
         headline = f"not registered {until} of a chain that nothing of yours vouches for"
     else:
         result, headline = Result.NOT_FOUND, f"proven: these pixels are not registered {until}"
-        if file.links and own.network_id is not None:
+        if links_vouch(file, own):
             seen = newest_link(file, own)
     return JudgedAbsence(
         result=result,

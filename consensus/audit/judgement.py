@@ -15,7 +15,7 @@ from typing import Final, Protocol
 
 from ..block import SealedHeader
 from ..params import read_known_genesis
-from .checkpoint_chain import Link, SeenLink
+from .checkpoint_chain import Link, MissingLinks, SeenLink
 from .evidence import Evidence
 from .light import LightClient
 from .outcome import Result, author_label, deciding, gathered, gravest, objections, registered, result_of
@@ -254,7 +254,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
     result = result_of(reasons)
     if voucher is None:
         result, reasons = Result.UNVOUCHED, (*reasons, _unvouched(evidence, own))
-    elif evidence.links and own.network_id is not None:
+    elif links_vouch(evidence, own):
         seen = newest_link(evidence, own)
     return JudgedClaim(
         result=result,
@@ -273,7 +273,19 @@ def voucher_of(evidence: Anchored, own: Own, headers: LightClient | None) -> Vou
         return Voucher.BLOCK
     if headers is not None:
         return Voucher.HEADERS
-    return Voucher.LINKS if evidence.links and own.network_id is not None else None
+    return Voucher.LINKS if links_vouch(evidence, own) else None
+
+
+def links_vouch(evidence: Anchored, own: Own) -> bool:
+    """Tell whether valid evidence has links that the auditor can follow, from the remembered link if there is one."""
+    if not evidence.links or own.network_id is None:
+        return False
+    try:
+        if own.seen is not None:
+            newest_link(evidence, own)
+    except MissingLinks:
+        return False
+    return True
 
 
 def newest_link(evidence: Anchored, own: Own) -> SeenLink:
@@ -288,7 +300,11 @@ def _unvouched(evidence: Evidence, own: Own) -> Reason:
     """Say what is missing, and how to get it."""
     why = "no administrators vouch for the tip of the proof, and there are no headers of yours to compare it with"
     remedy = "ask a node for a newer proof, or bring headers of your own"
-    if own.headers is not None:
+    if evidence.links and own.network_id is not None and own.seen is not None:
+        why = (
+            f"the proof lacks the votes of the administrators that you remember from block {own.seen.height}"
+        )
+    elif own.headers is not None:
         why = f"your headers end at block {own.headers.tip.height}, the proof's tip is block {evidence.anchor.height}"
         remedy = "bring your headers up to date"
     elif own.network_id is None:

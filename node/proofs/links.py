@@ -1,13 +1,15 @@
 """Links from the genesis to the newest block that administrators vouched for, collected from one snapshot.
 
-Owns the choice of links (as few as lead to the highest block), where their votes lie, and what is kept of them between
+Owns the choice of links (as few as every auditor can follow to the highest block), where their votes lie, and what is kept of them between
 questions. Whoever receives them checks them (`consensus.audit.checkpoint_chain`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Set as AbstractSet
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import Lock
 from types import MappingProxyType
@@ -61,6 +63,15 @@ class Step:
     block_hash: bytes
     known: Board
     quorum: int
+    skipped: frozenset[Board] = frozenset()
+    """The administrators after each checkpoint since the link before. An auditor may remember any of them."""
+
+    def is_signed(self, genesis: Genesis, voters: AbstractSet[bytes]) -> bool:
+        """Tell whether voters include a quorum of the known administrators, and of all skipped ones."""
+        counting = voters & self.known.keys
+        return all(
+            len(counting & board.keys) >= board.needed(genesis) for board in (self.known, *self.skipped)
+        )
 
     @property
     def key(self) -> tuple[bytes, Board]:
@@ -68,32 +79,68 @@ class Step:
         return self.block_hash, self.known
 
 
+Ways = dict[tuple[Board, frozenset[Board]], tuple[Step, ...]]
+"""Steps from the genesis, by the administrators that they lead to and those that they have skipped since."""
+
+
 def plan(
     genesis: Genesis,
     endorsed: Iterable[Endorsed],
     administrators: Mapping[bytes, RoleEntry],
     quorums: Mapping[int, int] = MappingProxyType({}),
+    *,
+    for_every_auditor: bool = False,
 ) -> tuple[Step, ...]:
     """Return the fewest steps from the genesis to the highest block that can be reached, lowest first.
 
     ``endorsed`` ascends by height; ``quorums`` has each changed quorum by the height of the block that changed it. Of
-    each set of administrators with their quorum the shortest way there is kept.
+    each set of administrators with their quorum the shortest way there is kept. With ``for_every_auditor``, a step may skip
+    a checkpoint only if a quorum of the administrators after that one signed it too (`SeenLink.accept`).
     """
-    ways: dict[Board, tuple[Step, ...]] = {Board.of(genesis): ()}
+    ways: Ways = {(Board.of(genesis), frozenset()): ()}
     highest: tuple[Step, ...] = ()
     for height, block_hash, voters in endorsed:
         keys = frozenset(key for key, entry in administrators.items() if entry.holds_at(height + 1))
         changed = max((at for at in quorums if at <= height), default=None)
         after = Board(keys=keys, quorum=None if changed is None else quorums[changed])
-        counting = [known for known in ways if len(voters & known.keys) >= known.needed(genesis)]
+        counting = [
+            (known, skipped) for known, skipped in ways if len(voters & known.keys) >= known.needed(genesis)
+        ]
         if height == 0 or not counting or len(keys) > MAX_KEYS:
             continue
-        known = min(counting, key=lambda item: len(ways[item]))
-        step = Step(height=height, block_hash=block_hash, known=known, quorum=known.needed(genesis))
-        highest = (*ways[known], step)
-        if after not in ways or len(highest) < len(ways[after]):
-            ways[after] = highest
+        steps = (
+            Step(
+                height=height,
+                block_hash=block_hash,
+                known=known,
+                quorum=known.needed(genesis),
+                skipped=skipped,
+            )
+            for known, skipped in sorted(counting, key=lambda item: len(ways[item]))
+        )
+        step = next((item for item in steps if item.is_signed(genesis, voters)), None)
+        if step is not None:
+            highest = (*ways[step.known, step.skipped], step)
+        if for_every_auditor:
+            ways = _skipping(ways, after)
+        if step is not None:
+            _keep_shorter(ways, (after, frozenset()), highest)
     return highest if len(highest) <= MAX_LINKS else ()
+
+
+def _skipping(ways: Ways, board: Board) -> Ways:
+    """Return the ways as they are once they have skipped a checkpoint with these administrators after it."""
+    found: Ways = {}
+    for (known, skipped), steps in ways.items():
+        _keep_shorter(
+            found, (known, skipped if board == known or board in skipped else skipped | {board}), steps
+        )
+    return found
+
+
+def _keep_shorter(ways: Ways, end: tuple[Board, frozenset[Board]], steps: tuple[Step, ...]) -> None:
+    if end not in ways or len(steps) < len(ways[end]):
+        ways[end] = steps
 
 
 class LinkProver:
@@ -103,8 +150,8 @@ class LinkProver:
         """Keep old links in a file, if one is named."""
         self._lock = Lock()
         self._file = kept
-        self._planned: tuple[bytes | None, tuple[Step, ...]] = (None, ())
-        """The steps, and the root of the entries that they were planned from."""
+        self._planned: tuple[bytes | None, list[tuple[Step, ...]]] = (None, [])
+        """The root of the entries that were planned from, and the plans, the preferred one first."""
         self._links: Kept | None = None
         self._kept: tuple[SealedHeader, Mark] | None = None
         """A block that was the tip, and the state after the last link's block as it was told from there."""
@@ -140,22 +187,30 @@ class LinkProver:
         return Altered(chain.reader, kept[1].changed)
 
     def _covering(self, chain: ChainReader, height: int) -> Linked | None:
-        steps = self._plan(chain)
-        if not steps or steps[-1].height < height:
-            return None
-        try:
-            state = self._state(chain, steps[-1])
-            return state, self._collect(chain, steps, state)
-        except EvidenceUnavailable:
-            return None
+        plans = self._plans(chain)
+        while plans[0] and plans[0][-1].height >= height:
+            try:
+                state = self._state(chain, plans[0][-1])
+                return state, self._collect(chain, plans[0], state)
+            except EvidenceUnavailable:
+                if len(plans) == 1:
+                    break
+                del plans[0]
+        return None
 
-    def _plan(self, chain: ChainReader) -> tuple[Step, ...]:
+    def _plans(self, chain: ChainReader) -> list[tuple[Step, ...]]:
+        """Return the steps that every auditor can follow, if they reach as high, and then the fewest that a newcomer can."""
         root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
-        if self._planned[0] != root:
-            self._planned = (
-                root,
-                plan(_genesis(chain), vouched_blocks(chain), _administrators(chain), changed_quorums(chain)),
+        if self._planned[0] != root or not self._planned[1]:
+            facts = (
+                _genesis(chain),
+                tuple(vouched_blocks(chain)),
+                _administrators(chain),
+                changed_quorums(chain),
             )
+            full, fewest = plan(*facts, for_every_auditor=True), plan(*facts)
+            is_better = full and fewest and full != fewest and full[-1].height == fewest[-1].height
+            self._planned = root, [full, fewest] if is_better else [fewest]
         return self._planned[1]
 
     def _state(self, chain: ChainReader, step: Step) -> PastState:
@@ -182,6 +237,12 @@ class LinkProver:
                 state = PastState(chain) if is_old and state is last else state
                 _go_back(state, step.height, OLD_BLOCKS_BACK_MAX if is_old else BLOCKS_BACK_MAX)
                 links[step.key], is_new = _link(chain, step, state), is_new or is_old
+            elif step.skipped and not step.is_signed(
+                _genesis(chain), {vote.author for vote in links[step.key].votes}
+            ):
+                with suppress(EvidenceUnavailable):  # the link as it is still serves newcomers
+                    links[step.key] = replace(links[step.key], votes=_votes(chain, step))
+                    is_new = is_new or step is not steps[-1]
         self._links = {step.key: links[step.key] for step in steps}
         if self._file is not None and is_new:
             write_links(self._file, {step.key: links[step.key] for step in steps[:-1]})
@@ -222,10 +283,11 @@ def _link(chain: ChainReader, step: Step, state: PastState) -> Link:
 
 
 def _votes(chain: ChainReader, step: Step) -> tuple[Statement, ...]:
-    """Return the votes of the first blocks that hold a quorum of them, ascending by author."""
+    """Return the votes of the first blocks that hold enough of them, ascending by author."""
     found: dict[bytes, Statement] = {}
+    genesis = _genesis(chain)
     for votes in votes_above(chain, step.height, step.block_hash):
         found |= {vote.author: vote for vote in votes if vote.author in step.known.keys}
-        if len(found) >= step.quorum:
+        if step.is_signed(genesis, found.keys()):
             return tuple(found[author] for author in sorted(found)[:MAX_VOTES])
     raise EvidenceUnavailable(f"the votes for block {step.height}")

@@ -74,6 +74,24 @@ def fewer_story() -> Governed:
     return story
 
 
+def raised_story() -> Governed:
+    """Mine a chain on which two administrators add a third, then raise the quorum to three, and vouch after each change.
+
+    The votes for the last block come in one by one.
+    """
+    a = GOVERNORS[:3]
+    story = Governed(ChainBuilder(make_genesis(administrators=a[:2], quorum=2, version=2)))
+    builder = story.builder
+    story.seal(decide(builder, grant(Role.ADMIN, a[2]), a[:2]), a[:2])
+    story.seal(decide(builder, wanted_quorum(3), a[:2]), a[:2])
+    last, votes = builder.mine(), []
+    for key in a:
+        votes += vouch(builder, last, (key,))
+        builder.mine(votes[-1:])
+    story.links.append(make_link(builder, last, votes))
+    return story
+
+
 def governed_story() -> Governed:
     """Mine a chain on which all first administrators but two are replaced, and vouched for after each change."""
     a = GOVERNORS

@@ -12,6 +12,7 @@ from facechain.consensus.audit.checkpoint_chain import (
     MAX_LINK_BYTES,
     MAX_SEEN_BYTES,
     Link,
+    MissingLinks,
     SeenLink,
     check_links,
 )
@@ -26,7 +27,7 @@ from facechain.consensus.params import Genesis
 from facechain.consensus.payloads import Checkpoint
 from facechain.consensus.statement import Statement
 from support.chain import STRANGER, ChainBuilder, make_genesis, seed
-from support.links import GOVERNORS, Governed, fewer_story, governed_story, make_link, vouch
+from support.links import GOVERNORS, Governed, fewer_story, governed_story, make_link, raised_story, vouch
 from support.vectors import load
 
 
@@ -190,8 +191,17 @@ def test_retired_administrators_convince_nobody_who_saw_their_successors() -> No
         builder.mine([builder.batch(name=f"forged {builder.height}")])
     lie = make_link(builder, builder.tip, vouch(builder, builder.tip, GOVERNORS[:3]))
     assert check_links(builder.genesis, (lie,)) == publics(*GOVERNORS[:5])
-    with pytest.raises(ProofError, match="expected 3 of the administrators known so far, got 0"):
+    with pytest.raises(MissingLinks, match="expected 3 of the administrators known so far, got 0"):
         seen(4).accept(builder.genesis, (lie,))
+
+
+def test_a_link_without_the_remembered_quorum_is_passed_over() -> None:
+    raised = raised_story()
+    genesis, (first, second, last) = raised.builder.genesis, raised.links
+    remembered = replace(SeenLink.of(genesis, first), quorum=3)
+    with pytest.raises(MissingLinks):
+        remembered.accept(genesis, (first, second))
+    assert remembered.accept(genesis, (first, second, last)) == SeenLink.of(genesis, last)
 
 
 def test_what_is_remembered_is_of_one_network() -> None:

@@ -145,6 +145,20 @@ def test_the_newest_link_is_handed_on_and_contradictions_are_refused() -> None:
     assert forked.claims[0].seen == first
 
 
+def test_links_without_the_votes_of_remembered_administrators_neither_fail_nor_vouch() -> None:
+    first = judge(claims(plain()), SUBJECT, NETWORK).claims[0].seen
+    assert first is not None
+    own = replace(
+        NETWORK, seen=replace(first, administrators=frozenset({ADMIN.public, SUBMITTER.public}), quorum=2)
+    )
+    later = vouched(start())
+    found = judge(claims(later), SUBJECT, own)
+    assert (found.result, found.claims[0].seen) == (Result.UNVOUCHED, own.seen)
+    assert f"administrators that you remember from block {first.height}" in found.reasons[0].text
+    by_own_node = judge(claims(later), SUBJECT, replace(own, block=claims(later)[0].anchor.hash))
+    assert (by_own_node.result, by_own_node.claims[0].seen) == (Result.VERIFIED, own.seen)
+
+
 # -- what speaks against an image
 
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from facechain.consensus.audit.checkpoint_chain import check_links
+from facechain.consensus.audit.checkpoint_chain import SeenLink, check_links
 from facechain.consensus.audit.evidence import VERSION_WITHOUT_COUNTS, VERSION_WITHOUT_LINKS, Evidence
 from facechain.consensus.audit.proofs import verify_evidence
 from facechain.consensus.audit.provenance import tell_story
@@ -23,7 +24,7 @@ from facechain.node.store.memory import MemoryStore
 from facechain.node.store.schema import Table
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, ChainBuilder, make_genesis, make_stage
 from support.light import active_blocks
-from support.links import GOVERNORS, fewer_story, governed_story, vouch
+from support.links import GOVERNORS, Governed, fewer_story, governed_story, raised_story, vouch
 from support.registry import Registered, make_png, register
 from support.statements import grant
 
@@ -99,11 +100,8 @@ def test_an_administrator_that_came_after_the_link_is_not_quoted() -> None:
 
 
 def governed_chain() -> tuple[ChainBuilder, ChainState]:
-    builder = governed_story().builder
-    chain = ChainState.open(MemoryStore.open(), builder.genesis)
-    for block in active_blocks(builder):
-        chain.accept_block(block, now_ms=NOW_MS)
-    return builder, chain
+    story = governed_story()
+    return story.builder, chain_of(story)
 
 
 def test_as_few_links_as_lead_to_the_highest_block() -> None:
@@ -115,6 +113,49 @@ def test_as_few_links_as_lead_to_the_highest_block() -> None:
         assert LinkProver()._covering(reader, state.block.height + 1) is None
     assert check_links(builder.genesis, links) == {key.public for key in GOVERNORS[3:7]}
     assert [len(link.votes) for link in links] == [3, 3, 3]
+
+
+def chain_of(story: Governed) -> ChainState:
+    chain = ChainState.open(MemoryStore.open(), story.builder.genesis)
+    for block in active_blocks(story.builder):
+        chain.accept_block(block, now_ms=NOW_MS)
+    return chain
+
+
+@pytest.mark.parametrize("make", [governed_story, fewer_story, raised_story])
+def test_an_auditor_can_follow_the_links_from_any_earlier_checkpoint(make: Callable[[], Governed]) -> None:
+    story = make()
+    genesis = story.builder.genesis
+    with chain_of(story).snapshot() as reader:
+        found = LinkProver()._covering(reader, 1)
+    assert found is not None
+    check_links(genesis, found[1])
+    for link in story.links:
+        assert SeenLink.of(genesis, link).accept(genesis, found[1]) == SeenLink.of(genesis, story.links[-1])
+
+
+def test_the_links_are_completed_when_the_last_vote_comes() -> None:
+    story, prover = raised_story(), LinkProver()
+    genesis, (*blocks, last_vote) = story.builder.genesis, active_blocks(story.builder)
+    chain, counts = ChainState.open(MemoryStore.open(), genesis), []
+    for added in (blocks, [last_vote]):
+        for block in added:
+            chain.accept_block(block, now_ms=NOW_MS)
+        with chain.snapshot() as reader:
+            found = prover._covering(reader, 1)
+        assert found is not None
+        counts.append([len(link.votes) for link in found[1]])
+    assert counts == [[2], [2, 3]]
+
+
+def test_without_the_way_back_to_an_old_link_the_fewest_links_are_served() -> None:
+    story = raised_story()
+    chain, above = chain_of(story), story.builder.tree.active[story.links[0].sealed.height + 1]
+    chain.store.transact(lambda writer: writer.delete(Table.UNDO, above.hash))
+    with chain.snapshot() as reader:
+        found = LinkProver()._covering(reader, 1)
+    assert found is not None
+    assert [link.sealed for link in found[1]] == [story.links[-1].sealed]
 
 
 def test_links_lead_past_a_change_of_the_quorum(tmp_path: Path) -> None:
