@@ -27,6 +27,7 @@ from ...media.files.archive import (
     open_zip,
 )
 from ...media.files.file_names import is_litter
+from ...media.files.nesting import ADVICE, NestingBudget
 from ..errors import DatasetError
 from .census import LINKED, SPECIAL, SYSTEM, Census
 
@@ -70,11 +71,12 @@ def list_files(root: Path, census: Census) -> Iterator[File]:
     Raises:
         DatasetError: neither of them, unreadable, or beyond a limit.
     """
+    budget = NestingBudget()
     if root.is_dir():
-        yield from _folder_files(root, census)
+        yield from _folder_files(root, census, budget=budget)
     elif zipfile.is_zipfile(root):
-        with root.open("rb") as file:
-            yield from _archive_files(file, root.name, "", 0, census)
+        with _open_outer(root, root.name, budget) as archive:
+            yield from _archive_files(archive, root.name, "", 0, census, budget=budget)
     else:
         raise DatasetError("not a data set", expected="a folder or a zip archive", got=str(root))
 
@@ -88,14 +90,14 @@ def one_file(path: Path) -> File:
     )
 
 
-def _folder_files(root: Path, census: Census) -> Iterator[File]:
+def _folder_files(root: Path, census: Census, budget: NestingBudget) -> Iterator[File]:
     for parts in sorted(_walk(root, census)):
         file = root.joinpath(*parts)
         name = "/".join(parts)
         path = _readable(name)
         if is_archive_name(name):
-            with file.open("rb") as opened:
-                yield from _archive_files(opened, path, f"{name}/", 1, census)
+            with _open_outer(file, path, budget) as archive:
+                yield from _archive_files(archive, path, f"{name}/", 1, census, budget=budget)
         else:
             yield File(
                 name=name,
@@ -151,29 +153,45 @@ def _readable(name: str) -> str:
     return name
 
 
-def _archive_files(file: IO[bytes], what: str, prefix: str, depth: int, census: Census) -> Iterator[File]:
-    with open_archive(file, what) as archive:
-        for path, member in list_members(archive):
-            shown = f"{what}/{path}" if prefix else path
-            if path.endswith("/"):
-                continue
-            if is_litter(path):
-                census.leave(SYSTEM)
-                continue
-            found = File(
-                name=prefix + member.filename,
-                path=shown,
-                inside=path,
-                size_bytes=member.file_size,
-                open=partial(_open_member, archive, member, shown),
-            )
-            if not is_archive_name(path):
-                yield found
-            elif depth >= MAX_NESTING:
-                raise DatasetError("archives nested too deeply", expected=f"at most {MAX_NESTING}", got=shown)
-            else:
-                with _spooled(found) as inner:
-                    yield from _archive_files(inner, shown, f"{found.name}/", depth + 1, census)
+def _archive_files(
+    archive: zipfile.ZipFile, what: str, prefix: str, depth: int, census: Census, *, budget: NestingBudget
+) -> Iterator[File]:
+    members = list_members(archive)
+    inner = [member.file_size for path, member in members if is_archive_name(path) and not is_litter(path)]
+    with _unpacking(what):
+        budget.reserve(inner)
+    for path, member in members:
+        shown = f"{what}/{path}" if prefix else path
+        if path.endswith("/"):
+            continue
+        if is_litter(path):
+            census.leave(SYSTEM)
+            continue
+        found = File(
+            name=prefix + member.filename,
+            path=shown,
+            inside=path,
+            size_bytes=member.file_size,
+            open=partial(_open_member, archive, member, shown),
+        )
+        if not is_archive_name(path):
+            yield found
+        elif depth >= MAX_NESTING:
+            raise DatasetError("archives nested too deeply", expected=f"at most {MAX_NESTING}", got=shown)
+        else:
+            with (
+                _spooled(found) as copy,
+                _unpacking(shown),
+                budget.open_inner(copy, max_members=MAX_FILES) as nested,
+            ):
+                yield from _archive_files(nested, shown, f"{found.name}/", depth + 1, census, budget=budget)
+
+
+@contextmanager
+def _open_outer(path: Path, what: str, budget: NestingBudget) -> Iterator[zipfile.ZipFile]:
+    budget.add_outer(path.stat().st_size)
+    with path.open("rb") as file, open_archive(file, what) as archive:
+        yield archive
 
 
 @contextmanager
@@ -195,6 +213,10 @@ def _unpacking(what: str) -> Iterator[None]:
     try:
         yield
     except ArchiveUnreadable as error:
+        if error.code == "archive-bomb":
+            raise DatasetError(
+                f"{what} unpacks to too much", expected=error.expected, got=error.got, hint=ADVICE
+            ) from error
         if error.code == "archive-size":
             raise DatasetError(
                 f"{what} has too many files", expected=f"at most {MAX_FILES}", got=error.got

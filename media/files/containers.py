@@ -80,7 +80,7 @@ class _Opener:
             )
         if isinstance(source, ZipSource):
             try:
-                self._budget.reserve(size for size in map(source.size_of, names) if size <= MAX_NESTED_BYTES)
+                self._budget.reserve(map(source.size_of, names))
             except ArchiveUnreadable as cause:
                 raise self._refusal(str(self._root), cause) from cause
         nested = NestedSource(source, {name: self._expand_member(source, name, depth) for name in names})

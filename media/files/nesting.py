@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import IO, Final
 from zipfile import ZipFile
 
-from .archive import ArchiveUnreadable, open_zip
+from .archive import MAX_NESTED_BYTES, ArchiveUnreadable, open_zip
 from .formats import MAX_FILE_BYTES
 
 INNER_BYTES: Final = 2**27
@@ -48,9 +48,12 @@ class NestingBudget:
         self._disk_bytes += size_bytes
 
     def reserve(self, sizes: Iterable[int]) -> None:
-        """Count the inner archives of one archive, before any of them is unpacked."""
+        """Count the inner archives of one archive, before any of them is unpacked.
+
+        One of more than `MAX_NESTED_BYTES` is refused by itself and never unpacked, so its size does not count.
+        """
         for size in sizes:
-            self._inner_bytes += size
+            self._inner_bytes += size if size <= MAX_NESTED_BYTES else 0
             self._files += FILES_PER_ARCHIVE
         limit = INNER_BYTES + INNER_BYTES_RATIO * self._disk_bytes
         _check(self._inner_bytes, limit, "bytes of archives inside archives")
