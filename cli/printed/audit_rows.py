@@ -91,8 +91,8 @@ def csv_heading() -> str:
     return _csv(COLUMNS)
 
 
-def csv_line(item: Audited) -> str:
-    """Return an answer as the cells of `COLUMNS`."""
+def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str = ",") -> str:
+    """Return an answer as cells; a column that is not among `COLUMNS` stays empty."""
     row, audit = row_of(item), item.audit
     cells: dict[str, object] = {
         "subject": row.subject,
@@ -116,7 +116,7 @@ def csv_line(item: Audited) -> str:
             "not_before_ms": story.not_before_ms,
             "not_after_ms": story.not_after_ms,
         }
-    return _csv([cells.get(name, "") for name in COLUMNS])
+    return _csv([cells.get(name, "") for name in columns], delimiter)
 
 
 def cell(value: object) -> str:
@@ -150,7 +150,7 @@ def _headline(item: Audited) -> str:
     return "" if item.error is None else shown(item.error.diagnostics())
 
 
-def _csv(cells: Iterable[object]) -> str:
+def _csv(cells: Iterable[object], delimiter: str = ",") -> str:
     line = io.StringIO()
-    csv.writer(line, lineterminator="").writerow([cell(value) for value in cells])
+    csv.writer(line, delimiter=delimiter, lineterminator="").writerow([cell(value) for value in cells])
     return line.getvalue()

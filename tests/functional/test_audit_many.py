@@ -58,7 +58,7 @@ def test_folders_archives_files_and_hashes_have_a_line_each(
     assert run(["audit", *given]) == 2
     told = capsys.readouterr()
     assert told.out.startswith(f"VERIFIED  {faces}/00000000.png  claimed synthetic")
-    assert told.err == "7 audited: 6 verified, 1 altered\n"
+    assert told.err == f"{faces}: left out: notes.txt\n7 audited: 6 verified, 1 altered\n"
 
 
 def test_standard_input_names_hashes_and_paths(
@@ -111,6 +111,7 @@ def test_a_node_that_does_not_answer_ends_it(
     faces: Path, tmp_path: Path, capsys: Capture, silent: str
 ) -> None:
     out = tmp_path / "answers.csv"
+    (faces / "notes.txt").unlink()
     code, text = failure(capsys, "audit", str(faces), "--out", str(out), "--api", silent)
     assert (code, rows(out)) == (4, []), text
     assert output(capsys, "audit", str(faces), "--out", str(out))["audited"] == 4

@@ -1,0 +1,172 @@
+"""Reads the file of an earlier `audit --out`, also after a spreadsheet or an editor saved it in its own way.
+
+It finds the answers, and the form in which more are to be added. It changes nothing.
+"""
+
+from __future__ import annotations
+
+import codecs
+import csv
+import io
+import json
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from itertools import islice
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from ..errors import ExitCode, UsageError
+from .audit_rows import COLUMNS, Row, csv_heading
+
+JSON_START: Final = '{"subject": '
+DELIMITERS: Final = ",;\t|"
+HEADING_LINES_MAX: Final = 20
+"""The heading is looked for this far down, below titles and Excel's `sep=` line."""
+
+_NEEDED: Final = ("subject", "result", "exit_code")
+_WHOLE_NUMBER: Final = re.compile(r"\s*(\d+)([.,]0*)?\s*")
+_MARK: Final = "\ufeff"
+
+
+@dataclass(slots=True, kw_only=True)
+class EarlierAnswers:
+    """What a file holds, and how it is written."""
+
+    encoding: str
+    rows: list[Row] = field(default_factory=list)
+    line_end: str = "\n"
+    delimiter: str = ","
+    columns: tuple[str, ...] = ()
+    """Of a CSV file, in its order and with those that somebody added; empty while it has no heading."""
+    kept_bytes: int = 0
+    """Where the answers end. After it there is at most one line, which a killed command did not finish."""
+    needs_line_end: bool = False
+
+
+def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
+    """Read an open file from its start; UsageError, with the line, when it holds something else."""
+    found = EarlierAnswers(encoding=_encoding_of(file))
+    file.seek(0)
+    errors = "replace" if found.encoding.startswith("utf-16") else "surrogateescape"
+    text = io.TextIOWrapper(file, found.encoding, errors, newline="")
+    lines = _Lines(text, found, errors)
+    try:
+        (_read_csv if is_csv else _read_json)(lines, found)
+    except (ValueError, TypeError, LookupError, RecursionError, OverflowError, csv.Error) as error:
+        if not lines.is_broken_off(csv_heading() if is_csv else JSON_START):
+            number, line = lines.first_not_kept
+            raise UsageError(
+                f"{path}, line {number}",
+                expected="an answer of an earlier audit",
+                got=repr(line[:80]),
+                advice="remove that line, or name another file",
+            ) from error
+    finally:
+        text.detach()
+    return found
+
+
+class _Lines:
+    """The lines of a file with any line end, and how many of them were understood."""
+
+    def __init__(self, text: Iterator[str], found: EarlierAnswers, errors: str) -> None:
+        self._text = text
+        self._found = found
+        self._errors = errors
+        self._kept = 0
+        self._pending: list[str] = []
+
+    def __iter__(self) -> _Lines:
+        return self
+
+    def __next__(self) -> str:
+        self._pending.append(next(self._text))
+        return self._pending[-1].removeprefix(_MARK)
+
+    @property
+    def is_ended(self) -> bool:
+        """Tell whether the line that was read last has its line end."""
+        return self._pending[-1].endswith(("\r", "\n"))
+
+    @property
+    def first_not_kept(self) -> tuple[int, str]:
+        return self._kept + 1, self._pending[0].removeprefix(_MARK)
+
+    def keep(self) -> None:
+        """Accept all that was read so far."""
+        for line in self._pending:
+            self._found.kept_bytes += len(line.encode(self._found.encoding, self._errors))
+            end = line[len(line.rstrip("\r\n")) :]
+            self._found.line_end = end or self._found.line_end
+            self._found.needs_line_end = not end and line != _MARK
+        self._kept += len(self._pending)
+        self._pending.clear()
+
+    def is_broken_off(self, start: str) -> bool:
+        """Tell whether only an unfinished last line is left. As the only line, it must begin as ours do."""
+        if len(self._pending) != 1 or self.is_ended:
+            return False
+        line = self.first_not_kept[1]
+        is_ours = start.startswith(line) or (start == JSON_START and line.startswith(start))
+        return is_ours or bool(self._found.rows or self._found.columns)
+
+
+def _read_json(lines: _Lines, found: EarlierAnswers) -> None:
+    for line in lines:
+        if line.strip():
+            content = json.loads(line)
+            found.rows.append(_row(*(str(content[name]) for name in _NEEDED)))
+        lines.keep()
+
+
+def _read_csv(lines: _Lines, found: EarlierAnswers) -> None:
+    _read_heading(lines, found)
+    if not found.columns:
+        return
+    places = [found.columns.index(name) for name in _NEEDED]
+    width = 1 + max(place for place, name in enumerate(found.columns) if name in COLUMNS)
+    for cells in csv.reader(lines, delimiter=found.delimiter, strict=True):
+        if any(map(str.strip, cells)):
+            if len(cells) < width and not lines.is_ended:
+                raise ValueError("an answer that was broken off")
+            found.rows.append(_row(*(cells[place] for place in places)))
+        lines.keep()
+
+
+def _read_heading(lines: _Lines, found: EarlierAnswers) -> None:
+    is_blank = True
+    for line in islice(lines, HEADING_LINES_MAX):
+        is_blank = is_blank and not line.strip()
+        for delimiter in DELIMITERS:
+            names = tuple(name.strip().lower() for name in next(csv.reader([line], delimiter=delimiter), ()))
+            if set(_NEEDED) <= set(names) and (lines.is_ended or set(COLUMNS) <= set(names)):
+                found.delimiter, found.columns = delimiter, names
+                lines.keep()
+                return
+    if not is_blank or next(lines, None) is not None:
+        raise ValueError("no heading")
+    lines.keep()
+
+
+def _row(subject: str, result: str, exit_code: str) -> Row:
+    number = _WHOLE_NUMBER.fullmatch(exit_code)
+    if number is None:
+        raise ValueError("no exit code")
+    return Row(subject=subject, result=result.strip(), exit_code=int(ExitCode(int(number[1]))))
+
+
+def _encoding_of(file: BinaryIO) -> str:
+    """Return UTF-16 by its byte-order mark, else UTF-8 if the file is that, else the code page of Excel's plain CSV."""
+    file.seek(0)
+    marked = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(file.read(2))
+    if marked is not None:
+        return marked
+    file.seek(0)
+    decoder = codecs.getincrementaldecoder("utf-8")()
+    try:
+        while piece := file.read(2**20):
+            decoder.decode(piece)
+    except UnicodeDecodeError:
+        return "cp1252"
+    return "utf-8"
