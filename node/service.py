@@ -28,6 +28,7 @@ from .api.auth.tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
 from .api.base.port import NodeStatus, PeerInfo, Registrar, StoreTrouble
 from .api.handlers.context import ApiConfig
+from .blocks.roles import producers_at
 from .blocks.stored_block import whole
 from .chain.reorg_watch import ReorgWatch
 from .chain.runner import ChainRunner
@@ -129,6 +130,8 @@ class Node:
         if config.mine and keys.mining:
             self.workers = HashlibWorkers(config.mining_workers, named(config.mining_backend))
         self.miner = self._build_miner()
+        self._is_sole_producer = False
+        """As of the last time that the miner looked at the tip."""
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
@@ -371,6 +374,8 @@ class Node:
         clock = self.clock_trouble()
 
         def look() -> MiningSituation:
+            with self.chain.snapshot() as reader:
+                self._is_sole_producer = producers_at(reader, self.chain.tree.tip.height + 1) == {producer}
             with self.chain.view() as view:
                 return mining_situation(
                     self.chain.tree,
@@ -421,6 +426,7 @@ class Node:
             headers_checked=behind.checked_height,
             relay=sync.counts,
             mining=self.miner is not None,
+            sole_producer=self._is_sole_producer,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
         )
 

@@ -37,6 +37,8 @@ class Search:
     now_ms: int
     """By its clock."""
     peers: int
+    is_sole_producer: bool = False
+    """It holds the only producer's key, so it misses no block for want of peers."""
     syncing: bool = False
     pruned_below: int = 0
     """Height below which it dropped the records, 0 or 1 when it did not."""
@@ -76,7 +78,7 @@ class Search:
             yield f"the node names a registration but cannot prove it: {self.unproven}", OTHER_NODE
         if self.syncing:
             yield "the node that was asked is still fetching blocks", "ask again when it has them all"
-        if not self.peers:
+        if not self.peers and not self.is_sole_producer:
             yield "the node that was asked has no peers, so it may have missed blocks", OTHER_NODE
         if self.clock_trouble:
             yield f"the node that was asked has a wrong clock: {self.clock_trouble}", OTHER_NODE

@@ -25,14 +25,14 @@ from ...consensus.state import (
     ADMINISTRATORS_KEY,
     RoleEntry,
     prove_entry,
-    role_key,
     sub_roots,
 )
 from ...consensus.statement import Statement
 from ..blocks.index import ChainReader, RecordPlace
+from ..blocks.roles import role_entries
 from ..blocks.vouched import Endorsed, changed_quorums, votes_above, vouched_blocks
 from ..store.meta_keys import GENESIS_KEY
-from ..store.schema import Table, prefix_stop
+from ..store.schema import Table
 from .evidence import collect_evidence, collect_linked_evidence
 from .kept_links import Kept, read_links, write_links
 from .past_state import ROOT_KEY, STANDING, Altered, Mark, PastState
@@ -205,7 +205,7 @@ class LinkProver:
             facts = (
                 _genesis(chain),
                 tuple(vouched_blocks(chain)),
-                _administrators(chain),
+                role_entries(chain, Role.ADMIN),
                 changed_quorums(chain),
             )
             full, fewest = plan(*facts, for_every_auditor=True), plan(*facts)
@@ -261,13 +261,6 @@ def _go_back(state: PastState, height: int, blocks_max: int) -> None:
         state.step_back()
         if len(state.changed) > CHANGES_MAX:
             raise EvidenceUnavailable(f"the state after block {height}")
-
-
-def _administrators(chain: ChainReader) -> dict[bytes, RoleEntry]:
-    """Return every key that ever was an administrator, with the heights at which it was one."""
-    start = role_key(Role.ADMIN, b"")
-    rows = chain.reader.scan(Table.ROLES, start=start, stop=prefix_stop(start))
-    return {key[len(start) :]: RoleEntry.decode(value) for key, value in rows}
 
 
 def _link(chain: ChainReader, step: Step, state: PastState) -> Link:

@@ -78,6 +78,8 @@ class NodeStatus:
     headers_checked: int = 0
     """Height up to which a chain of little work was looked at before its headers are stored; 0 when none is."""
     mining: bool
+    sole_producer: bool = False
+    """It mines with the only key that may sign the next block."""
     hash_rate: float
     """Hashes per second, 0 when not mining."""
     relay: RelayCounts = field(default_factory=RelayCounts)

@@ -20,7 +20,7 @@ THIS_NODE: Final = "this node"
 
 def search_of(node: NodePort) -> Search:
     """Return where an image is looked for now; call on the event loop's thread."""
-    chain, clock = node.chain, node.clock_trouble()
+    chain, clock, status = node.chain, node.clock_trouble(), node.status()
     return Search(
         asked=THIS_NODE,
         network_name=chain.genesis.name,
@@ -29,7 +29,8 @@ def search_of(node: NodePort) -> Search:
         time_ms=chain.tree.tip.time_ms,
         now_ms=node.now_ms(),
         peers=len(node.peers()),
-        syncing=node.status().syncing,
+        is_sole_producer=status.sole_producer,
+        syncing=status.syncing,
         pruned_below=chain.pruned_below,
         clock_trouble="" if clock is None else clock.reason,
     )

@@ -63,6 +63,7 @@ def live_status(node: NodePort) -> JsonObject:
         "pruned_below": node.chain.pruned_below,
         "mempool": {"statements": len(node.pool), "bytes": node.pool.size_bytes},
         "mining": status.mining,
+        "sole_producer": status.sole_producer,
         "hash_rate": status.hash_rate,
         "uptime_seconds": round(status.uptime_seconds, 3),
         "height": tree.tip.height,

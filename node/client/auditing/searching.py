@@ -29,6 +29,7 @@ async def search_of(client: NodeApi) -> Search:
         time_ms=fields.number("tip_time_ms"),
         now_ms=fields.number("now_ms"),
         peers=fields.number("peers"),
+        is_sole_producer=status.content.get("sole_producer") is True,
         syncing=status.syncing,
         pruned_below=fields.optional_number("pruned_below") or 0,
         clock_trouble=" ".join(str(clock.get("reason") or "").split()),

@@ -42,6 +42,7 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
     "change, text",
     [
         ({"peers": 0}, "has no peers"),
+        ({"peers": 0, "is_sole_producer": True, "now_ms": SEARCH.time_ms + STALE_MS + 1}, "newest block"),
         ({"syncing": True}, "still fetching blocks"),
         ({"pruned_below": 5}, "dropped the records below block 5"),
         ({"clock_trouble": "an hour behind"}, "has a wrong clock: an hour behind"),
