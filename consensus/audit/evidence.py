@@ -270,7 +270,7 @@ class Evidence:
         Raises:
             DecodeError: not a proof file, of another version, malformed or over a limit.
         """
-        size = _FIELDS[_read_version(data)]
+        size = _FIELDS[read_version(data)]
         fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=MAX_EVIDENCE_BYTES), "evidence", size)
         return cls(
             genesis=as_bytes(fields[0], "genesis", max_size=MAX_GENESIS_BYTES),
@@ -303,7 +303,8 @@ class Evidence:
         )
 
 
-def _read_version(data: bytes) -> int:
+def read_version(data: bytes) -> int:
+    """Return the version of a proof file; raises DecodeError."""
     if len(data) > MAX_EVIDENCE_BYTES:
         raise DecodeError(
             "proof file", expected=f"at most {MAX_EVIDENCE_BYTES} bytes", got=f"{len(data)} bytes"

@@ -230,13 +230,13 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(name="claim", about="which registration, from 0, oldest first", maximum=2**31),
             Query(
                 name="version",
-                about="newest version of proof files that you read; default: 1",
+                about="2 or more for a proof with links; 1 for a file of version 1, which new networks refuse",
                 minimum=1,
                 maximum=2**31,
             ),
         ),
         answers=(OCTETS,),
-        errors=(404,),
+        errors=(404, 409),
     ),
     Route(
         method="POST",

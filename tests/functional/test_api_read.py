@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from facechain.consensus.audit.evidence import Evidence
+from facechain.consensus.audit.evidence import Evidence, read_version
 from facechain.consensus.block import SealedHeader
 from facechain.consensus.kinds import Role, RoleAction
 from facechain.consensus.params import Genesis
@@ -24,7 +24,7 @@ from facechain.node.clock_health import ClockTrouble
 from facechain.node.settings.genesis_file import GenesisDocument, params_from_json
 from facechain.node.store.schema import Table
 from support.api import TOKEN, bearer, register, serve
-from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, seed
+from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER, make_genesis, seed
 from support.lone_node import LoneNode
 from support.pictures import make_picture, picture_batch
 
@@ -272,6 +272,20 @@ async def test_evidence_comes_with_links_for_who_reads_them() -> None:
             assert [link.sealed.hash for link in evidence.links] == [tip.hash]
         error = (await served.get(f"{path}?version=0", status=400))["error"]
         assert error["code"] == "bad-request"
+
+
+@pytest.mark.parametrize("protocol", [1, 2])
+async def test_who_asks_for_a_proof_file_of_version_1_gets_no_other(protocol: int) -> None:
+    async with serve(LoneNode(genesis=make_genesis(heartbeat_ms=0, version=protocol))) as served:
+        told = await register(served.node)
+        path = f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}"
+        proof = await served.get_bytes(path)
+        if protocol == 1:
+            assert (read_version(proof), await served.get_bytes(f"{path}?version=1")) == (1, proof)
+        else:
+            error = (await served.get(f"{path}?version=1", status=409))["error"]
+            assert (read_version(proof), error["code"]) == (3, "proof-version")
+            assert "?version=3" in error["message"]
 
 
 async def test_guarded_reads_need_the_token_but_health_does_not() -> None:

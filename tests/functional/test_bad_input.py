@@ -394,11 +394,10 @@ def still_there(world: World) -> bool:
     return asyncio.run(ask())
 
 
-def test_a_node_without_peers_cannot_tell_of_an_unknown_hash(world: World) -> None:
+def test_the_only_producer_needs_no_peers_to_tell_of_an_unknown_hash(world: World) -> None:
     done = call(world, world.audit(UNKNOWN))
-    assert (done.returncode, done.stderr) == (8, "")
-    assert "CANNOT TELL" in done.stdout
-    assert "has no peers" in done.stdout
+    assert (done.returncode, done.stderr) == (1, "")
+    assert "NOT FOUND" in done.stdout
 
 
 def small_files_only() -> None:

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from aiohttp import web
 
-from ....consensus.audit.evidence import VERSION_WITHOUT_LINKS
+from ....consensus.audit.evidence import VERSION_WITHOUT_LINKS, read_version
 from ....consensus.audit.search import Search
 from ....media.watermark_code import CODE_BYTES
 from ...blocks.likeness import Wanted
@@ -260,7 +260,17 @@ async def get_evidence(request: web.Request) -> web.Response:
         except EvidenceUnavailable as error:
             raise not_found(error.code, error.diagnostics(), got=digest.hex()) from error
 
-    response = tagged(_octets(await _about_image(context, build)))
+    proof = await _about_image(context, build)
+    # Only version 1 is refused: released explorer pages link to `version=2`, and mean any proof with links.
+    if "version" in request.query and not linked and (needed := read_version(proof)) > version:
+        raise ApiProblem(
+            409,
+            "proof-version",
+            f"this chain cannot be proven in a proof file of version {version}; ask with ?version={needed}",
+            expected=needed,
+            got=version,
+        )
+    response = tagged(_octets(proof))
     response.headers["Content-Disposition"] = f'attachment; filename="{digest.hex()[:16]}.fcproof"'
     return response
 
