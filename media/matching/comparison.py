@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final
 
 from ..pixels import image as images
+from ..pixels.backgrounds import on_background_of
 
 if TYPE_CHECKING:
     from ..pixels.image import Pixels
@@ -93,7 +94,18 @@ class Comparison:
 
 
 def compare(image: Pixels, reference: Pixels) -> Comparison:
-    """Align two images of any size and compare them region by region. It blocks for a fraction of a second."""
+    """Align two images of any size and compare them region by region. It blocks for a fraction of a second.
+
+    A transparent reference is also tried on the image's background colour, since copies of it are often flattened.
+    """
+    on_white = _compare(image, reference)
+    flattened = None if on_white.outcome is Outcome.SAME else on_background_of(reference, image)
+    if flattened is None:
+        return on_white
+    return min(on_white, _compare(image, flattened), key=lambda found: found.changed_share)
+
+
+def _compare(image: Pixels, reference: Pixels) -> Comparison:
     from .alignment import propose, refine
     from .differences import find_differences
     from .working_copy import SharedGrid, WorkingCopy

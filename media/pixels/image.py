@@ -11,7 +11,7 @@ from __future__ import annotations
 import hashlib
 import io
 import struct
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 
 from ...consensus.base.errors import DecodeError
@@ -89,6 +89,8 @@ class Pixels:
     media_type: str
     samples_hash: bytes | None = None
     """The pixel hash of an image with transparency, 16 bits or several frames, which `rgb` does not fully describe."""
+    alpha: bytes | None = None
+    """Of the first frame, 8 bits a pixel; None if it is opaque."""
 
 
 def decode_image(data: bytes) -> Pixels:
@@ -100,19 +102,17 @@ def decode_image(data: bytes) -> Pixels:
     with decoding():
         frames = read_frames(data)
         first = next(frames)
-        width, height, rgb = first.width, first.height, _rgb_of(first)
+        pixels = _pixels_of(first)
+        is_plain = pixels.alpha is None and _holds_eight_bits(first)
         # The first frame is gone once the second is decoded. A plain one can be hashed from `rgb` afterwards.
-        hashes = [] if _is_plain(first) else [_frame_hash(first)]
-        is_plain = not hashes
+        hashes = [] if is_plain else [_frame_hash(first)]
         hashes += map(_frame_hash, frames)
     if is_plain and hashes:
-        hashes.insert(0, _frame_hash(_frame_of_rgb(width, height, rgb)))
+        hashes.insert(0, _frame_hash(_frame_of(pixels)))
     distinct = [digest for digest, _ in groupby(hashes)]
     found = format_of(data)
-    return Pixels(
-        width=width,
-        height=height,
-        rgb=rgb,
+    return replace(
+        pixels,
         media_type=found.media_type if found else "",
         samples_hash=None if is_plain and len(distinct) <= 1 else tagged_hash(FRAMES_HASH_TAG, *distinct),
     )
@@ -125,8 +125,7 @@ def decode_for_look(data: bytes) -> Pixels | None:
     """
     try:
         with decoding():
-            frame = first_frame_as_shown(data)
-            return Pixels(width=frame.width, height=frame.height, rgb=_rgb_of(frame), media_type="")
+            return _pixels_of(first_frame_as_shown(data))
     except ImageRejected:
         return None
 
@@ -165,32 +164,36 @@ def file_hash(data: bytes) -> bytes:
     return sha256(data)
 
 
-def _rgb_of(frame: Frame) -> bytes:
+def _pixels_of(frame: Frame) -> Pixels:
     import numpy as np
 
-    found = io.BytesIO()  # hands over its bytes without the copy that joining strips would make
+    rgb, alpha = io.BytesIO(), io.BytesIO()  # they hand over their bytes without the copy that joining makes
+    is_opaque = True
     for strip in frame.strips():
-        found.write(np.ascontiguousarray(flatten(strip)).data)
-    return found.getvalue()
+        rgb.write(np.ascontiguousarray(flatten(strip)).data)
+        if strip.shape[2] == RGBA:
+            levels = (strip[..., 3] >> 8 * (strip.itemsize - 1)).astype(np.uint8, order="C")
+            is_opaque = is_opaque and levels.min() == OPAQUE
+            alpha.write(levels.data)
+    return Pixels(
+        width=frame.width,
+        height=frame.height,
+        rgb=rgb.getvalue(),
+        media_type="",
+        alpha=None if is_opaque else alpha.getvalue(),
+    )
 
 
-def _frame_of_rgb(width: int, height: int, rgb: bytes) -> Frame:
+def _frame_of(pixels: Pixels) -> Frame:
     import numpy as np
 
-    return Frame.of(np.frombuffer(rgb, np.uint8).reshape(height, width, 3))
-
-
-def _is_plain(frame: Frame) -> bool:
-    """Tell whether a frame is opaque and says no more than 8 bits a sample can."""
-    corner = frame.crop((0, 0, 1, 1))
-    if corner.itemsize > 1 and not _holds_eight_bits(frame):
-        return False
-    least_opaque = OPAQUE << 8 * (corner.itemsize - 1)
-    return corner.shape[2] < RGBA or all(strip[..., 3].min() >= least_opaque for strip in frame.strips())
+    return Frame.of(np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3))
 
 
 def _holds_eight_bits(frame: Frame) -> bool:
-    """Tell whether samples of 16 bits were made from 8: programs repeat the byte or append a zero."""
+    """Tell whether samples have 8 bits, or 16 that were made from 8: programs repeat the byte or append a zero."""
+    if frame.crop((0, 0, 1, 1)).itemsize == 1:
+        return True
     is_repeated = is_padded = True
     for strip in map(_visible, frame.strips()):
         is_repeated = is_repeated and not (strip % 257).any()
@@ -215,11 +218,10 @@ def _visible(samples: Samples) -> Samples:
 
 
 def _frame_hash(frame: Frame) -> bytes:
-    is_stored_deep = frame.crop((0, 0, 1, 1)).itemsize > 1
-    is_deep = is_stored_deep and not _holds_eight_bits(frame)
+    is_deep = not _holds_eight_bits(frame)
     digest = hashlib.sha256(struct.pack(">IIB", frame.width, frame.height, 16 if is_deep else 8))
     for strip in map(_visible, frame.strips()):
-        if is_stored_deep:
+        if strip.itemsize > 1:
             digest.update(strip.astype(">u2").data if is_deep else (strip >> 8).astype("u1").data)
         else:
             digest.update(strip.data)

@@ -17,6 +17,7 @@ from functools import cache, lru_cache
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final
 
+from .backgrounds import black_as_white
 from .framed import find_framed
 from .image import decode_if_turned
 from .perceptual import (
@@ -65,6 +66,7 @@ class Change(StrEnum):
     CROPPED = "cropped"
     FRAMED = "with a border or page around it"
     FRAMED_MIRRORED = "mirrored, with a border or page around it"
+    ON_BLACK = "on a black background"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,6 +117,9 @@ def _undone(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.flo
         inner = _spectra(_luma(samples[top:bottom, left:right]), (0.0,))[0]
         yield Change.FRAMED, inner
         yield Change.FRAMED_MIRRORED, inner * flip
+    on_white = black_as_white(samples)
+    if on_white is not None:
+        yield Change.ON_BLACK, _spectra(_luma(on_white), (0.0,))[0]
 
 
 def _looks(spectra: NDArray[np.float32]) -> list[bytes]:

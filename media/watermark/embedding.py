@@ -17,6 +17,7 @@ from PIL import Image, ImageChops
 
 from ..errors import MarkError
 from ..pixels.image import Pixels
+from ..pixels.scaling import strips_of
 from .code_word import encode, nearest_words, word_of
 from .detail import Light, fold, grey_of, level, working_copy
 from .reading import read_upright, read_whole, usual_sizes
@@ -193,8 +194,11 @@ def _add(pixels: Pixels, mark: Light) -> Pixels:
     size = (pixels.width, pixels.height)
     around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
     change = around_grey.resize(size, Image.Resampling.BICUBIC)
-    picture = Image.frombytes("RGB", size, pixels.rgb)
-    marked = ImageChops.add(picture, Image.merge("RGB", (change,) * 3), 1, -128)
+    marked, top = io.BytesIO(), 0
+    for strip in strips_of(pixels):
+        part = change.crop((0, top, strip.width, top + strip.height))
+        marked.write(ImageChops.add(strip, Image.merge("RGB", (part,) * 3), 1, -128).tobytes())
+        top += strip.height
     return Pixels(
-        width=pixels.width, height=pixels.height, rgb=marked.tobytes(), media_type=pixels.media_type
+        width=pixels.width, height=pixels.height, rgb=marked.getvalue(), media_type=pixels.media_type
     )

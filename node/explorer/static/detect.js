@@ -1,8 +1,8 @@
 // Looks a picture up by its hashes, which are computed here: the picture itself stays on the device until its owner sends it.
 "use strict";
 
-const PIXELS_MAX = 16_777_216;
-const BYTES_MAX = 67_108_864;
+const PIXELS_MAX = 100_000_000;
+const BYTES_MAX = 192 * 2 ** 20;
 const TAG = "facechain/pixels/v1";
 
 // SHA-256 (FIPS 180-4), for pages that came without TLS: there browsers do not lend their own, which is faster.
@@ -52,8 +52,22 @@ async function hash(data) {
   return Array.from(digest, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-// The hash of width, height and RGB samples (docs/protocol.md, "Images"); null for what the browser cannot show.
+// Whether a canvas may show less than the file holds: 16 bits, or further frames. Then only the file's hash is used.
+function mayHoldMore(bytes) {
+  const text = (at, length) => String.fromCharCode(...bytes.subarray(at, at + length));
+  if (text(0, 4) === "RIFF") return text(12, 4) === "VP8X" && (bytes[20] & 2) !== 0;
+  if (text(4, 4) === "ftyp") return text(8, 56).includes("avis");
+  if (text(1, 3) !== "PNG") return ["GIF", "II*", "MM\0"].includes(text(0, 3));
+  const view = new DataView(bytes.buffer);
+  for (let at = 8; at + 8 <= bytes.length && text(at + 4, 4) !== "IDAT"; at += 12 + view.getUint32(at)) {
+    if (text(at + 4, 4) === "acTL") return true;
+  }
+  return bytes[24] > 8;
+}
+
+// The pixel hash of an opaque still (docs/protocol.md, "Images"); null for other images, and what the browser cannot show.
 async function pixelHash(file) {
+  if (mayHoldMore(new Uint8Array(await file.arrayBuffer()))) return null;
   const picture = await createImageBitmap(file, { colorSpaceConversion: "none", premultiplyAlpha: "none" }).catch(() => null);
   if (!picture || picture.width * picture.height > PIXELS_MAX) return null;
   const { width, height } = picture;
@@ -70,6 +84,7 @@ async function pixelHash(file) {
   new DataView(data.buffer).setUint32(head - 8, width);
   new DataView(data.buffer).setUint32(head - 4, height);
   for (let from = 0, to = head; from < samples.length; from += 4, to += 3) {
+    if (samples[from + 3] !== 255) return null; // a canvas rounds the colours of transparent pixels
     data[to] = samples[from];
     data[to + 1] = samples[from + 1];
     data[to + 2] = samples[from + 2];
@@ -79,7 +94,7 @@ async function pixelHash(file) {
 
 async function lookUp(file) {
   if (file.size > BYTES_MAX) throw new Error("too large to be registered");
-  const hashes = [await pixelHash(file), await hash(new Uint8Array(await file.arrayBuffer()))].filter(Boolean);
+  const hashes = [await pixelHash(file).catch(() => null), await hash(new Uint8Array(await file.arrayBuffer()))].filter(Boolean);
   const root = document.documentElement.dataset.root;
   const answer = await fetch(`${root}v1/look-ups`, {
     method: "POST",

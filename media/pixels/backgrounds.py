@@ -1,0 +1,52 @@
+"""Copies of transparent images that were flattened on a colour other than white, on which they are registered."""
+
+from __future__ import annotations
+
+import math
+from typing import Final
+
+from .image import Pixels
+from .samples import OPAQUE, Samples
+
+BLACK_MAX: Final = 6
+"""Brightest sample of a black background; JPEG files need some room."""
+
+BLACK_EDGE_SHARE_MIN: Final = 0.5
+SIDE_PIXELS: Final = 1_024
+"""Of a larger image, only every n-th sample is used."""
+
+
+def black_as_white(samples: Samples) -> Samples | None:
+    """Return a small copy of an RGB image with white in place of black; None unless most of its edge is black."""
+    import numpy as np
+
+    if (_edge(samples).max(axis=1) <= BLACK_MAX).mean() < BLACK_EDGE_SHARE_MIN:
+        return None
+    step = math.ceil(max(samples.shape[:2]) / SIDE_PIXELS)
+    small = samples[::step, ::step]
+    return np.where(small.max(axis=2, keepdims=True) <= BLACK_MAX, np.uint8(OPAQUE), small)
+
+
+def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
+    """Return a transparent image laid over the usual colour of the other's edge; None if that changes nothing."""
+    import numpy as np
+
+    if transparent.alpha is None or other.alpha is not None:
+        return None
+    colour = np.median(
+        _edge(np.frombuffer(other.rgb, np.uint8).reshape(other.height, other.width, 3)), axis=0
+    )
+    if colour.min() == OPAQUE:
+        return None
+    darkening = np.outer(OPAQUE - np.arange(256), (OPAQUE - colour) / OPAQUE).astype(np.uint8)
+    samples = darkening[np.frombuffer(transparent.alpha, np.uint8)].reshape(-1)
+    np.subtract(
+        np.frombuffer(transparent.rgb, np.uint8), samples, out=samples
+    )  # white added at least as much
+    return Pixels(width=transparent.width, height=transparent.height, rgb=samples.tobytes(), media_type="")
+
+
+def _edge(samples: Samples) -> Samples:
+    import numpy as np
+
+    return np.concatenate([samples[0], samples[-1], samples[:, 0], samples[:, -1]])
