@@ -428,6 +428,7 @@ class Node:
             mining=self.miner is not None,
             sole_producer=self._is_sole_producer,
             hash_rate=0.0 if self.workers is None else self.workers.hashes_per_second,
+            mining_failure=None if self.workers is None else self.workers.backend_failure,
         )
 
     def store_trouble(self) -> StoreTrouble | None:

@@ -44,6 +44,10 @@ def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
         found.append((f"the store takes no changes: {store['reason']}", cure))
     if clock is not None and clock["state"] != "ok":
         found.append((clock["reason"], clock["cure"]))
+    if content.get("mining_failure"):
+        found.append(
+            (content["mining_failure"], "fix the cause or change mining_backend, then restart the node")
+        )
     if upgrade is not None and not upgrade["known"]:
         version, height = upgrade["version"], upgrade["activation_height"]
         found.append(

@@ -168,6 +168,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             mempool=record(statements=NUMBER, bytes=NUMBER),
             mining=FLAG,
             hash_rate=REAL,
+            mining_failure=maybe(TEXT),
             uptime_seconds=REAL,
             height=NUMBER,
             tip=HEX,

@@ -7,7 +7,7 @@ mine, and finds the same.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import torch
 import triton
@@ -29,7 +29,7 @@ HEADER_BITS = tl.constexpr(8 * 160)
 
 
 class GraphicsSearch(FirstWordSearch):
-    """See the module."""
+    """Searches for nonces on an NVIDIA card."""
 
     name = "triton"
     group = 1
@@ -52,14 +52,15 @@ class GraphicsSearch(FirstWordSearch):
         return -1
 
 
+# Triton compiles the annotations of a kernel too, and accepts only its own types there.
 @triton.jit  # type: ignore[untyped-decorator]
-def _turned(word: Any, bits: tl.constexpr) -> Any:
+def _turned(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
     """Rotate right."""
     return (word >> bits) | (word << (32 - bits))
 
 
 @triton.jit  # type: ignore[untyped-decorator]
-def _find(words: Any, count: Any, found: Any) -> None:
+def _find(words: tl.tensor, count: tl.tensor, found: tl.tensor) -> None:
     """Lower `found` to the number of the first nonce whose hash begins with a word of at most the limit.
 
     `words` are those of a header, then high, low and limit, as in `FirstWordSearch.first`. The rounds are the text of FIPS 180-4,

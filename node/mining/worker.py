@@ -3,7 +3,7 @@
 Run as `python -m facechain.node.mining.worker [BACKEND]`. It imports the standard library only, until it was asked for
 machine code and has searched for a while: the code is compiled beside the search, which goes on in Python until then,
 and for good where compiling fails. It lowers its own priority, ignores Ctrl-C (its parent decides), and ends when its
-standard input ends, so also when its parent dies in whatever way. Frames have fixed sizes; a new job replaces the one
+standard input ends, so also when its parent dies in whatever way. Frames have fixed sizes, but for the reason of such a failure; a new job replaces the one
 before within one chunk.
 """
 
@@ -29,6 +29,9 @@ REPORT: Final = struct.Struct(">QBQQQ")
 """Worker to parent: job number, 1 when found, nonce, hashes and nanoseconds since the last report."""
 
 NO_JOB: Final = 0
+FAILURE: Final = 2**64 - 1
+"""Job number of a report that the backend failed. Its nonce is the length of the reason, which follows in UTF-8."""
+FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
 """Mining gives way to everything else that the machine does."""
 CHUNK_SECONDS: Final = 0.03
@@ -161,6 +164,12 @@ class Worker:
             data += more
         return Job.decode(data)
 
+    def report_failure(self, error: Exception) -> None:
+        """Tell the parent why the backend does not work."""
+        reason = f"{type(error).__name__}: {error}".encode(errors="replace")[:FAILURE_BYTES_MAX]
+        frame = Report(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
+        os.write(self._reports, frame + reason)  # below PIPE_BUF: not mixed with the search's reports
+
     def _report(self, report: Report) -> None:
         os.write(self._reports, report.encode())  # below PIPE_BUF: one write, whole
 
@@ -170,7 +179,7 @@ def speed_up(worker: Worker, backend: Backend) -> None:
     try:
         worker.search = open_search(backend)
     except Exception as error:  # noqa: BLE001 - whatever a compiler fails at, the plain search goes on
-        print(f"mining goes on without machine code: {error}", file=sys.stderr)  # noqa: T201 - the node's log
+        worker.report_failure(error)
 
 
 def main(arguments: Sequence[str] = ()) -> None:

@@ -19,7 +19,7 @@ from typing import Final, Self
 
 from .backends import Backend, chosen, compiler_folder
 from .search import NONCE_SPACE
-from .worker import JOB, REPORT, STOP, Job, Report
+from .worker import FAILURE, JOB, REPORT, STOP, Job, Report
 
 log = logging.getLogger(__name__)
 
@@ -64,6 +64,9 @@ class HashlibWorkers:
             raise ValueError(f"mining workers: expected 1 to {WORKERS_MAX}, got {count}")
         self._slots = [_Slot(index, count) for index in range(count)]
         self.backend = chosen(backend)
+        self._is_named = backend is not Backend.AUTO
+        self.backend_failure: str | None = None
+        """Why the backend that was asked for by name does not work, so that the workers search in Python."""
         self._tasks: list[asyncio.Task[None]] = []
         self._job = STOP
         self._jobs = 0
@@ -146,7 +149,11 @@ class HashlibWorkers:
         """Read the slot's reports; start its process again whenever it ends."""
         while slot.process is not None and slot.process.stdout is not None:
             try:
-                self._on_report(slot, Report.decode(await slot.process.stdout.readexactly(REPORT.size)))
+                report = Report.decode(await slot.process.stdout.readexactly(REPORT.size))
+                if report.job == FAILURE:
+                    self._on_failure(await slot.process.stdout.readexactly(report.nonce))
+                else:
+                    self._on_report(slot, report)
             except (asyncio.IncompleteReadError, ConnectionError):
                 await self._restart(slot, slot.process)
 
@@ -155,6 +162,13 @@ class HashlibWorkers:
         error = None if task.cancelled() else task.exception()
         if error is not None and self._found is not None and not self._found.done():
             self._found.set_exception(error)
+
+    def _on_failure(self, reason: bytes) -> None:
+        cause = " ".join(reason.decode(errors="replace").split())
+        message = f"the mining backend {self.backend} failed, so mining continues slowly in Python ({cause})"
+        log.log(logging.ERROR if self._is_named else logging.WARNING, "%s", message)
+        if self._is_named:
+            self.backend_failure = message
 
     def _on_report(self, slot: _Slot, report: Report) -> None:
         slot.crashes = 0

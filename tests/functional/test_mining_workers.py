@@ -122,15 +122,25 @@ async def test_workers_with_machine_code_find_nonces() -> None:
             assert search(PREFIX, EASY, nonce, 1) == nonce
 
 
-async def test_a_search_goes_on_where_compiling_fails(tmp_path: Path, monkeypatch, capfd) -> None:
+@pytest.mark.parametrize("backend, level", [(Backend.COMPILED, "ERROR"), (Backend.AUTO, "WARNING")])
+async def test_a_search_goes_on_where_compiling_fails(
+    backend, level, tmp_path: Path, monkeypatch, caplog
+) -> None:
     (tmp_path / "llvmlite").mkdir()
     (tmp_path / "llvmlite" / "__init__.py").write_text("raise RuntimeError('no code for this processor')")
     monkeypatch.setattr("facechain.node.mining.workers.compiler_folder", lambda _: tmp_path)
-    async with HashlibWorkers(1, Backend.COMPILED) as workers:
+    async with HashlibWorkers(1, backend) as workers:
+        await cancel(await searching(workers))
+        async with asyncio.timeout(60):
+            while not caplog.records:
+                await cancel(await searching(workers))
+                await asyncio.sleep(0.05)
         nonce = await workers.mine(PREFIX, EASY)
         assert search(PREFIX, EASY, nonce, 1) == nonce
-        await cancel(await searching(workers))
-    assert "mining goes on without machine code: no code for this processor" in capfd.readouterr().err
+    (record,) = caplog.records
+    assert record.levelname == level
+    assert "RuntimeError: no code for this processor" in record.getMessage()
+    assert workers.backend_failure == (None if backend is Backend.AUTO else record.getMessage())
 
 
 async def test_closing_ends_the_processes() -> None:

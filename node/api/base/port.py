@@ -82,6 +82,8 @@ class NodeStatus:
     """It mines with the only key that may sign the next block."""
     hash_rate: float
     """Hashes per second, 0 when not mining."""
+    mining_failure: str | None = None
+    """Why the mining backend that the settings name does not work."""
     relay: RelayCounts = field(default_factory=RelayCounts)
 
 

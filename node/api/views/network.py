@@ -65,6 +65,7 @@ def live_status(node: NodePort) -> JsonObject:
         "mining": status.mining,
         "sole_producer": status.sole_producer,
         "hash_rate": status.hash_rate,
+        "mining_failure": status.mining_failure,
         "uptime_seconds": round(status.uptime_seconds, 3),
         "height": tree.tip.height,
         "tip": tree.tip.hash.hex(),
