@@ -114,6 +114,10 @@ class ImageStore:
             return os.stat(path).st_size if self._is_local else int(self._files.info(path)["size"])
         except FileNotFoundError:
             return None
+        except PermissionError:
+            if self._has_buckets:  # without the right to list, S3 answers 403 for a missing key
+                return None
+            raise
 
     def _put_file(self, final: str, data: bytes) -> None:
         """Write beside the final name and rename, so that a crash leaves no half of an object there."""

@@ -87,6 +87,25 @@ def test_a_bucket_is_never_created_and_an_object_uploaded_once() -> None:
     assert [entry["name"] for entry in files.ls("")] == ["/faces"]
 
 
+def test_a_bucket_that_may_not_be_listed_takes_uploads() -> None:
+    class Unlisted(Buckets):
+        """s3fs raises PermissionError for the 403 that stands for a missing key."""
+
+        store: ClassVar = {}
+        pseudo_dirs: ClassVar = ["", "/faces"]
+        uploads: ClassVar = []
+
+        def info(self, path, **options):
+            try:
+                return super().info(path, **options)
+            except FileNotFoundError:
+                raise PermissionError("Forbidden") from None
+
+    fsspec.register_implementation("oci", Unlisted, clobber=True)
+    store = ImageStore("oci://faces/batch")
+    assert store.get(store.put(b"face")) == b"face"
+
+
 def test_unknown_schemes_end_in_one_line() -> None:
     with pytest.raises(StoreError, match="URL"):
         ImageStore("nosuchscheme://x")
