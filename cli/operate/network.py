@@ -233,9 +233,8 @@ def _params(
 ) -> Params:
     """Return the preset with the given settings, checked; UsageError names the wrong one."""
     from ...consensus.base.errors import DecodeError
-    from ...consensus.params import check_params
     from ...node.settings.genesis_file import parse_param
-    from ...node.settings.network_presets import found_params
+    from ...node.settings.network_presets import check_new_params, found_params
 
     named = {_field(setting.partition("=")[0]) for setting in settings}
     params = found_params(
@@ -257,7 +256,7 @@ def _params(
             raise UsageError(f"option --param {name}", expected=error.expected, got=error.got) from error
         params = replace(params, **change)
     try:
-        check_params(params)
+        check_new_params(params)
     except DecodeError as error:
         raise UsageError(f"parameter {error.what}", expected=error.expected, got=error.got) from error
     if params.quorum < majority:

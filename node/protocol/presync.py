@@ -23,7 +23,8 @@ from ...consensus.base.errors import RuleViolation
 from ...consensus.base.hashing import sha256
 from ...consensus.block import SealedHeader
 from ...consensus.header_node import HeaderNode, child_node, context_headers, header_context
-from ...consensus.params import Params
+from ...consensus.params import Params, Retarget
+from ...consensus.retarget import fixed_bits
 from ...consensus.upgrade import SUPPORTED_VERSIONS
 from ...consensus.validation import check_header, check_time
 from ...consensus.work import bits_to_target, block_work, meets_target
@@ -73,7 +74,10 @@ def check_own_work(sealed: SealedHeader, params: Params) -> int:
         DecodeError: bits that no header may carry.
     """
     bits = sealed.header.bits
-    bits_to_target(bits, pow_limit=bits_to_target(params.pow_limit_bits))
+    limit = bits_to_target(params.pow_limit_bits)
+    if params.retarget is Retarget.FIXED:  # the rules then ask for these bits, whatever the limit says
+        limit = max(limit, bits_to_target(fixed_bits(params.fixed_digits)))
+    bits_to_target(bits, pow_limit=limit)
     if not meets_target(sealed.hash, bits):
         raise RuleViolation("high-hash", expected=f"below the target of {bits:#010x}", got=sealed.hash.hex())
     return block_work(bits)

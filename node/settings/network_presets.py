@@ -10,8 +10,11 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Final
 
-from ...consensus.params import Params, Retarget
+from ...consensus.base.errors import DecodeError
+from ...consensus.params import Params, Retarget, check_params
+from ...consensus.retarget import fixed_bits
 from ...consensus.upgrade import SECOND_VERSION, has_second_rules
+from ...consensus.work import bits_to_target
 
 STANDARD: Final = "standard"
 
@@ -46,6 +49,22 @@ PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
     }
 )
 """Every preset passes `check_params`."""
+
+
+def check_new_params(params: Params) -> None:
+    """Refuse parameters for a new network that the rules refuse, or whose blocks released nodes would reject.
+
+    Raises:
+        DecodeError: names the parameter, what is expected and what came.
+    """
+    check_params(params)
+    limit = bits_to_target(params.pow_limit_bits)
+    if params.retarget is Retarget.FIXED and bits_to_target(fixed_bits(params.fixed_digits)) > limit:
+        raise DecodeError(
+            "fixed_digits",
+            expected=f"a difficulty of at least that of pow_limit_bits {params.pow_limit_bits:#010x}",
+            got=f"{params.fixed_digits}; raise it, or add --param pow_limit_bits={fixed_bits(params.fixed_digits):#010x}",
+        )
 
 
 def found_params(

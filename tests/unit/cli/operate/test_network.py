@@ -42,6 +42,13 @@ def test_every_preset_founds_a_network(name: str, tmp_path: Path) -> None:
     assert genesis_block(genesis)[0].header.height == 0
 
 
+def test_a_fixed_difficulty_below_the_limit_is_refused(tmp_path: Path, capsys) -> None:
+    easy = ("--admin", "alice", "--preset", "test", "--param", "retarget=fixed", "--param", "fixed_digits=1")
+    assert run(init(tmp_path / "genesis.json", *easy)) == 3
+    advice = capsys.readouterr().err.partition("or add ")[2].split()
+    assert run(init(tmp_path / "genesis.json", *easy, *advice)) == 0
+
+
 def test_presets_are_what_they_say() -> None:
     assert tuple(PRESETS) == PRESET_NAMES
     standard = PRESETS["standard"]

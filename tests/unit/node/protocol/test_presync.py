@@ -12,6 +12,7 @@ from facechain.consensus.base.errors import RuleViolation, Temporary
 from facechain.consensus.block import Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode, context_headers
 from facechain.consensus.params import Genesis, Retarget
+from facechain.consensus.retarget import fixed_bits
 from facechain.consensus.work import block_work
 from facechain.node.chain.state import ChainState
 from facechain.node.protocol import header_sync
@@ -234,6 +235,15 @@ def test_a_header_without_work_of_its_own_costs_no_signature(builder: ChainBuild
     easier = replace(idle, bits=0x2100FFFF)
     with pytest.raises(RuleViolation, match="bad-diffbits"):
         check_own_work(SealedHeader(easier, sealed.seal), builder.params)
+
+
+def test_a_fixed_difficulty_below_the_limit_is_accepted(builder: ChainBuilder) -> None:
+    params = replace(builder.params, retarget=Retarget.FIXED, fixed_digits=1, pow_limit_bits=0x1F010000)
+    (sealed,) = line(builder.genesis, builder.genesis_block.sealed, 1)
+    easy = SealedHeader(solve(replace(sealed.header, bits=fixed_bits(1))), sealed.seal)
+    assert check_own_work(easy, params) == block_work(fixed_bits(1))
+    with pytest.raises(RuleViolation, match="bad-diffbits"):
+        check_own_work(easy, replace(params, fixed_digits=2))
 
 
 # In the synchroniser.
