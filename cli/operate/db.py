@@ -19,6 +19,7 @@ from ..common.output import columns, emit, facts, say
 from ..errors import UsageError
 
 if TYPE_CHECKING:
+    from ...node.maintenance.backup import Backup
     from ...node.maintenance.progress import Progress
     from ...node.maintenance.verification import Check, Verification
     from ...node.settings.data_dir import DataDir
@@ -141,7 +142,11 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
-    """Copy the store as of one moment, also while a node runs; the copy is compact, and checked."""
+    """Back up a data directory, also while its node runs.
+
+    The backup holds the store as of one moment, images, hidden images, tokens, settings, the outbox and votes, but no
+    private keys. It lists what it took and what it left out.
+    """
     from ...node.maintenance.backup import back_up
     from ...node.maintenance.process_id import take_free_id
 
@@ -149,7 +154,22 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     with _progress() as progress:
         done = back_up(data_dir, out, progress)
     content = {"out": str(done.out), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
-    emit(content, as_json=as_json, lines=facts(content.items()))
+    _emit_copy(content, done, others="left_out", as_json=as_json)
+
+
+def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json: bool) -> None:
+    """Print a backup or restore; `others` is the JSON key for what was not copied."""
+    rows = [
+        *content.items(),
+        *(
+            (item.name, f"{item.files:,} {'file' if item.files == 1 else 'files'}, {item.size_bytes:,} bytes")
+            for item in done.files
+        ),
+    ]
+    if done.left_out:
+        rows.append((others.replace("_", " "), ", ".join(done.left_out)))
+    files = [{"name": item.name, "files": item.files, "bytes": item.size_bytes} for item in done.files]
+    emit({**content, "files": files, others: list(done.left_out)}, as_json=as_json, lines=facts(rows))
 
 
 @db.command(
@@ -160,12 +180,16 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) -> None:
-    """Put the store of BACKUP, as `db backup` made it, into the data directory. The node must be stopped."""
+    """Put BACKUP, as `db backup` made it, into the data directory. The node must be stopped.
+
+    Missing images and hidden images are added. Settings, tokens, the outbox and votes are restored only where the data
+    directory has none, since the present ones are newer.
+    """
     from ...node.maintenance.restore import restore as put_back
 
     done = put_back(backup, data_dir, replace=replace)
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
-    emit(content, as_json=as_json, lines=facts(content.items()))
+    _emit_copy(content, done, others="kept", as_json=as_json)
 
 
 @db.command(epilog=examples("facechain db rollback --to 1200", "facechain db rollback --to 1200 --refuse"))

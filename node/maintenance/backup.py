@@ -1,6 +1,6 @@
-"""`db backup`: a compact copy of one moment of a store, also while a node writes to it.
+"""`db backup`: a compact copy of one moment of a store and the files beside it, also while a node runs.
 
-Owns the copy. It is a data directory of its own (genesis file and store; no keys), so every `db` command and
+Owns the copy. It is a data directory of its own (no private keys), so every `db` command and
 `node start` work on it. A backup that does not open with the same tip is removed and reported.
 
 While the copy is made, a running node cannot use pages again that became free since it began, so its file may grow.
@@ -9,7 +9,7 @@ While the copy is made, a running node cannot use pages again that became free s
 from __future__ import annotations
 
 import shutil
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from ...media.files.writing import sync_folder
@@ -21,6 +21,7 @@ from .damage import MaintenanceRefused, StoreDamage
 from .offline import ReadOnlyStore, require_store
 from .progress import Progress, silent
 from .replace import require_room, sync_file
+from .saved_files import Copied, files_left_out, save_files, size_of_files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,10 +32,15 @@ class Backup:
     height: int
     tip: bytes
     size_bytes: int
+    """Of the store."""
+    files: tuple[Copied, ...] = ()
+    """What was copied beside the store."""
+    left_out: tuple[str, ...] = ()
+    """Of a backup: what the data directory has and the backup lacks. Of a restore: what was there and was kept."""
 
 
 def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
-    """Copy the store of a data directory to the new folder `out`.
+    """Copy a data directory, without its private keys, to the new folder `out`.
 
     Raises MaintenanceRefused (no store, `out` is not empty, no room), StoreError or StoreDamage.
     """
@@ -44,7 +50,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
     copy = DataDir(root=out)
     out.mkdir(mode=0o700, parents=True, exist_ok=True)
     size = source.stat().st_size
-    require_room(out, size)
+    require_room(out, size + size_of_files(layout.root))
     copy.store.mkdir(mode=0o700)
     try:
         progress("copy", 0, size)
@@ -55,9 +61,14 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
         sync_file(copy.store / DATA_NAME)
         sync_folder(copy.store)
         sync_folder(out)
-        return check_copy(copy)
+        files = save_files(layout.root, out)  # after the store, so that its batches find their images
+        return replace(check_copy(copy), files=files, left_out=files_left_out(layout.root, out))
     except BaseException:
-        shutil.rmtree(copy.store, ignore_errors=True)
+        for path in out.iterdir():  # it was empty
+            if path.is_dir():
+                shutil.rmtree(path, ignore_errors=True)
+            else:
+                path.unlink()
         raise
 
 

@@ -1,10 +1,11 @@
-"""`db restore`: a backup takes the place of a data directory's store.
+"""`db restore`: a backup takes the place of a data directory's store, and its other files are put back.
 
 The backup is checked first, and the old store stays as it is until the new file is whole and durable.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import shutil
 from pathlib import Path
 
@@ -16,10 +17,11 @@ from .backup import Backup, check_copy
 from .damage import MaintenanceRefused
 from .offline import require_store
 from .replace import new_file
+from .saved_files import restore_files
 
 
 def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
-    """Put the store of a backup into a data directory; `replace`: also where there is a store already.
+    """Put a backup into a data directory; `replace`: also where there is a store already.
 
     Raises MaintenanceRefused (no backup, another network, a store in the way), StoreLocked, StoreError or StoreDamage.
     """
@@ -36,7 +38,9 @@ def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
         )
     check_copy(source)
     with InstanceLock.acquire(layout.store), new_file(layout.store) as work:
+        # First, so that no node starts on the store without its list of hidden images.
+        files, kept = restore_files(backup, layout.root)
         shutil.copyfile(source.store / DATA_NAME, work / DATA_NAME)
     if source.genesis_file.exists() and not layout.genesis_file.exists():
         shutil.copyfile(source.genesis_file, layout.genesis_file)
-    return check_copy(layout)
+    return dataclasses.replace(check_copy(layout), files=files, left_out=kept)

@@ -15,6 +15,7 @@ from facechain.node.maintenance.backup import back_up
 from facechain.node.maintenance.damage import MaintenanceRefused, SnapshotDamage, StoreDamage
 from facechain.node.maintenance.prune import prune
 from facechain.node.maintenance.reindex import reindex
+from facechain.node.maintenance.restore import restore
 from facechain.node.maintenance.rollback import roll_back
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.snapshot_file import Frame, SnapshotWriter, read_frames
@@ -215,6 +216,40 @@ def test_backup_beside_a_writer_is_one_moment(tmp_path: Path, folder: Path, stor
     assert stored_rows(tmp_path / "copy" / "store") == stored_rows(folder)
     with pytest.raises(MaintenanceRefused, match="new or empty folder"):
         back_up(DataDir(root=tmp_path), tmp_path / "copy")
+
+
+def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, folder: Path) -> None:
+    folder.rename(tmp_path / "store")
+    saved = (
+        "config.toml",
+        "api-token",
+        "hidden/aa",
+        "objects/ab/abc",
+        "objects/fetched/c",
+        "tokens/a.json",
+        "votes/v",
+    )
+    for name in (*saved, "keys/alice.pem", "node-key.pem", "certificate/key.pem", "passphrase"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(name)
+        (tmp_path / name).chmod(0o600)
+    done = back_up(DataDir(root=tmp_path), tmp_path / "copy")
+    assert done.left_out == ("certificate", "keys", "node-key.pem", "passphrase")
+    assert sum(item.files for item in done.files) == len(saved)
+    assert not [*done.out.rglob("*.pem"), *done.out.rglob("passphrase"), *done.out.glob("config.toml")]
+
+    new = DataDir(root=tmp_path / "new")
+    assert restore(done.out, new, replace=False).left_out == ()
+    assert [(new.root / name).read_text() for name in saved] == list(saved)
+    assert new.api_token_file.stat().st_mode & 0o777 == 0o600
+
+    for name in ("tokens/a.json", "hidden/aa", "objects/ab/abc"):
+        (new.root / name).unlink()
+    (new.root / "votes/v").write_text("newer")
+    assert restore(done.out, new, replace=True).left_out == ("config.toml", "api-token", "tokens", "votes")
+    assert not (new.root / "tokens/a.json").exists()
+    assert (new.root / "votes/v").read_text() == "newer"
+    assert [(new.root / name).exists() for name in ("hidden/aa", "objects/ab/abc")] == [True, True]
 
 
 def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, stored: StoredChain) -> None:

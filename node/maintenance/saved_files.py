@@ -1,0 +1,130 @@
+"""The files of a data directory that a backup holds beside the store, and how they are put back.
+
+Only known names are copied, since anything else may be a private key or a passphrase. What is left out is listed.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from ..settings.data_dir import PRIVATE_MODE
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Item:
+    """A file or folder of a data directory that is saved."""
+
+    name: str
+    saved_as: str = ""
+    """Its name in the backup, if that differs."""
+    is_merged: bool = False
+    """A restore adds its files to an existing folder. Other items are restored only where they are missing, because the
+    present one is newer: a dropped token must not come back, and a witness must not forget a vote."""
+
+
+ITEMS: Final = (
+    Item(name="hidden", is_merged=True),
+    Item(name="objects", is_merged=True),
+    Item(name="images", is_merged=True),
+    Item(name="config.toml", saved_as="saved-config.toml"),  # a node started on the backup must not use it
+    Item(name="api-token"),
+    Item(name="admin-token"),
+    Item(name="tokens"),
+    Item(name="outbox"),
+    Item(name="votes"),
+    Item(name="audits"),
+)
+
+_NOT_LISTED: Final = frozenset({"store", "genesis.json", "links", "node.json"})
+"""Saved by the backup itself, or made again by the node."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Copied:
+    """How much of one item was copied."""
+
+    name: str
+    files: int
+    size_bytes: int
+
+
+def size_of_files(root: Path) -> int:
+    """Return the bytes that the items of a data directory take."""
+    total = 0
+    for item in ITEMS:
+        for file in _files(root / item.name):
+            with suppress(FileNotFoundError):
+                total += file.stat().st_size
+    return total
+
+
+def save_files(root: Path, backup: Path) -> tuple[Copied, ...]:
+    """Copy the items of a data directory, in which a node may be running, into a backup."""
+    present = (item for item in ITEMS if (root / item.name).exists())
+    copied = tuple(_copy(item, root / item.name, backup / (item.saved_as or item.name)) for item in present)
+    os.sync()  # one call for what may be a million files
+    return copied
+
+
+def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
+    """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
+    known = _NOT_LISTED | {item.name for item in ITEMS}
+    others = (path for path in root.iterdir() if path.name not in known and not path.samefile(backup))
+    return tuple(sorted(path.name for path in others if next(_files(path), None) is not None))
+
+
+def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
+    """Put the items of a backup back without replacing a file; return what was copied, and which items were kept."""
+    copied, kept = [], []
+    for item in ITEMS:
+        source, target = backup / (item.saved_as or item.name), root / item.name
+        if not source.exists():
+            continue
+        if item.is_merged:
+            copied.append(_copy(item, source, target))
+        elif target.exists():
+            kept.append(item.name)
+        else:  # whole or not at all, or a second attempt would keep the half
+            scratch = root / ".restoring"
+            shutil.rmtree(scratch, ignore_errors=True)
+            scratch.mkdir(mode=PRIVATE_MODE)
+            copied.append(_copy(item, source, scratch / item.name))
+            (scratch / item.name).rename(target)
+            scratch.rmdir()
+    os.sync()
+    return tuple(copied), tuple(kept)
+
+
+def _files(path: Path) -> Iterator[Path]:
+    if path.is_file():
+        yield path
+    for folder, _, names in os.walk(path):
+        yield from (Path(folder, name) for name in names)
+
+
+def _copy(item: Item, source: Path, target: Path) -> Copied:
+    """Copy the files that `target` lacks, with their modes and times."""
+    files = size_bytes = 0
+    for folder, _, _ in os.walk(source):
+        (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)
+    for file in _files(source):
+        copy = target / file.relative_to(source)
+        if copy.exists():
+            continue
+        unfinished = copy.with_name(f".{copy.name}.tmp")
+        copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+        try:
+            shutil.copy2(file, unfinished)
+        except FileNotFoundError:  # a running node removed it meanwhile
+            unfinished.unlink(missing_ok=True)
+            continue
+        size_bytes += unfinished.stat().st_size
+        files += 1
+        unfinished.rename(copy)
+    return Copied(name=item.name, files=files, size_bytes=size_bytes)
