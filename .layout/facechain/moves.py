@@ -271,6 +271,8 @@ MOVED: Final[dict[str, str]] = {
     "node.intake": "node.chain.intake",
     "node.keystore": "node.keys.keystore",
     "node.light_proofs": "node.proofs.light",
+    "node.maintenance.backup": "node.maintenance.backups.backup",
+    "node.maintenance.restore": "node.maintenance.backups.restore",
     "node.mentions": "node.proofs.mentions",
     "node.meta_keys": "node.store.meta_keys",
     "node.migrations": "node.store.migrations",

@@ -19,7 +19,7 @@ from ..common.output import columns, emit, facts, say
 from ..errors import UsageError
 
 if TYPE_CHECKING:
-    from ...node.maintenance.backup import Backup
+    from ...node.maintenance.backups.backup import Backup
     from ...node.maintenance.progress import Progress
     from ...node.maintenance.verification import Check, Verification
     from ...node.settings.data_dir import DataDir
@@ -147,7 +147,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     The backup holds the store as of one moment, images, hidden images, tokens, settings, the outbox and votes, but no
     private keys. It lists what it took and what it left out.
     """
-    from ...node.maintenance.backup import back_up
+    from ...node.maintenance.backups.backup import back_up
     from ...node.maintenance.process_id import take_free_id
 
     take_free_id(data_dir.store)
@@ -185,7 +185,7 @@ def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) ->
     Missing images and hidden images are added. Settings, tokens, the outbox and votes are restored only where the data
     directory has none, since the present ones are newer.
     """
-    from ...node.maintenance.restore import restore as put_back
+    from ...node.maintenance.backups.restore import restore as put_back
 
     done = put_back(backup, data_dir, replace=replace)
     content = {"from": str(backup), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}

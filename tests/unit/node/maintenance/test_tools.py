@@ -11,11 +11,11 @@ from facechain.node.blocks.index import ChainReader, Place
 from facechain.node.blocks.pruned_body import PrunedBody
 from facechain.node.chain.runner import open_tip
 from facechain.node.chain.state import ChainState
-from facechain.node.maintenance.backup import back_up
+from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.backups.restore import restore
 from facechain.node.maintenance.damage import MaintenanceRefused, SnapshotDamage, StoreDamage
 from facechain.node.maintenance.prune import prune
 from facechain.node.maintenance.reindex import reindex
-from facechain.node.maintenance.restore import restore
 from facechain.node.maintenance.rollback import roll_back
 from facechain.node.maintenance.snapshot import export_snapshot, import_snapshot
 from facechain.node.maintenance.snapshot_file import Frame, SnapshotWriter, read_frames

@@ -12,15 +12,15 @@ import shutil
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from ...media.files.writing import sync_folder
-from ..blocks.index import TIP_KEY
-from ..settings.data_dir import DataDir
-from ..store.lmdb_file import DATA_NAME, find_damage
-from ..store.schema import Table, height_key
-from .damage import MaintenanceRefused, StoreDamage
-from .offline import ReadOnlyStore, require_store
-from .progress import Progress, silent
-from .replace import require_room, sync_file
+from ....media.files.writing import sync_folder
+from ...blocks.index import TIP_KEY
+from ...settings.data_dir import DataDir
+from ...store.lmdb_file import DATA_NAME, find_damage
+from ...store.schema import Table, height_key
+from ..damage import MaintenanceRefused, StoreDamage
+from ..offline import ReadOnlyStore, require_store
+from ..progress import Progress, silent
+from ..replace import require_room, sync_file
 from .saved_files import Copied, files_left_out, save_files, size_of_files
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ..settings.data_dir import PRIVATE_MODE
+from ...settings.data_dir import PRIVATE_MODE
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

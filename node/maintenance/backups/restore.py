@@ -9,14 +9,14 @@ import dataclasses
 import shutil
 from pathlib import Path
 
-from ..settings.data_dir import DataDir
-from ..settings.genesis_file import read_genesis
-from ..store.lmdb_file import DATA_NAME
-from ..store.lock import InstanceLock
+from ...settings.data_dir import DataDir
+from ...settings.genesis_file import read_genesis
+from ...store.lmdb_file import DATA_NAME
+from ...store.lock import InstanceLock
+from ..damage import MaintenanceRefused
+from ..offline import require_store
+from ..replace import new_file
 from .backup import Backup, check_copy
-from .damage import MaintenanceRefused
-from .offline import require_store
-from .replace import new_file
 from .saved_files import restore_files
 
 
