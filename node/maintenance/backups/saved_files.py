@@ -6,13 +6,14 @@ Only known names are copied, since anything else may be a private key or a passp
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ....media.files.temporary import is_temporary, temporary_folder
+from ....media.files.writing import Durability, write_file
 from ...settings.data_dir import PRIVATE_MODE
 
 
@@ -91,12 +92,9 @@ def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[s
         elif target.exists():
             kept.append(item.name)
         else:  # whole or not at all, or a second attempt would keep the half
-            scratch = root / ".restoring"
-            shutil.rmtree(scratch, ignore_errors=True)
-            scratch.mkdir(mode=PRIVATE_MODE)
-            copied.append(_copy(item, source, scratch / item.name))
-            (scratch / item.name).rename(target)
-            scratch.rmdir()
+            with temporary_folder(root) as scratch:
+                copied.append(_copy(item, source, scratch / item.name))
+                (scratch / item.name).rename(target)
     os.sync()
     return tuple(copied), tuple(kept)
 
@@ -115,16 +113,15 @@ def _copy(item: Item, source: Path, target: Path) -> Copied:
         (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)
     for file in _files(source):
         copy = target / file.relative_to(source)
-        if copy.exists():
+        if copy.exists() or is_temporary(str(file.relative_to(source))):
             continue
-        unfinished = copy.with_name(f".{copy.name}.tmp")
-        copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         try:
-            shutil.copy2(file, unfinished)
+            state, content = file.stat(), file.read_bytes()
         except FileNotFoundError:  # a running node removed it meanwhile
-            unfinished.unlink(missing_ok=True)
             continue
-        size_bytes += unfinished.stat().st_size
+        copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+        mode, modified_s = state.st_mode & 0o777, int(state.st_mtime)
+        write_file(copy, content, mode=mode, durability=Durability.NONE, modified_s=modified_s)
+        size_bytes += len(content)
         files += 1
-        unfinished.rename(copy)
     return Copied(name=item.name, files=files, size_bytes=size_bytes)

@@ -218,8 +218,7 @@ def test_backup_beside_a_writer_is_one_moment(tmp_path: Path, folder: Path, stor
         back_up(DataDir(root=tmp_path), tmp_path / "copy")
 
 
-def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, folder: Path) -> None:
-    folder.rename(tmp_path / "store")
+def test_a_backup_holds_everything_but_private_keys(tmp_path: Path, stored: StoredChain) -> None:
     saved = (
         "config.toml",
         "api-token",
