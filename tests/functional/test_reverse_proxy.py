@@ -1,0 +1,99 @@
+"""docker/nginx.conf, run by a real nginx in front of a real node."""
+
+import io
+import shutil
+import socket
+import ssl
+import subprocess
+from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPSConnection
+from pathlib import Path
+
+import numpy as np
+import pytest
+from PIL import Image
+
+from facechain.cli.testnet.founding import found_testnet
+from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
+from support.deadline import wait_until
+from support.node_processes import NodeProcess
+from support.ports import free_ports
+
+CONFIG = (Path(__file__).parents[2] / "docker" / "nginx.conf").read_text("utf-8")
+NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+TEMPORARY = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+
+pytestmark = pytest.mark.skipif(
+    NGINX is None or shutil.which("openssl") is None, reason="needs nginx and openssl (apt-get install nginx)"
+)
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.fixture(scope="module")
+def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
+    """The proxy's address and its certificate."""
+    folder = tmp_path_factory.mktemp("proxy")
+    network = found_testnet(folder / "network", count=1, mines=False)
+    request = "req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1"
+    files = "-keyout key.pem -out fullchain.pem"
+    subprocess.run(["openssl", *request.split(), *files.split()], cwd=folder, check=True, capture_output=True)
+    (port,) = free_ports(1)
+    with NodeProcess(network.root / "node-1", network.genesis_file) as node:
+        site = CONFIG.replace("127.0.0.1:7441", node.api.removeprefix("http://"))
+        site = site.replace("listen 443", f"listen 127.0.0.1:{port}").replace(
+            "/etc/ssl/facechain", str(folder)
+        )
+        paths = "".join(f"{name}_temp_path {folder}/{name};" for name in TEMPORARY)
+        (folder / "nginx.conf").write_text(
+            f"daemon off; master_process off; pid {folder}/pid; events {{}} http {{ access_log off; {paths}\n{site} }}"
+        )
+        with subprocess.Popen([NGINX, "-e", "stderr", "-p", folder, "-c", folder / "nginx.conf"]) as nginx:
+            try:
+                wait_until(lambda: is_listening(port), seconds=20, what="nginx listens")
+                yield f"127.0.0.1:{port}", folder / "fullchain.pem"
+            finally:
+                nginx.terminate()
+
+
+@pytest.fixture
+def visitor(proxy: tuple[str, Path]) -> Iterator[HTTPSConnection]:
+    context = ssl.create_default_context(cafile=proxy[1])
+    with closing(HTTPSConnection(proxy[0], context=context, timeout=60)) as connection:
+        yield connection
+
+
+def test_a_generated_image_of_full_size_is_checked(visitor: HTTPSConnection) -> None:
+    file = io.BytesIO()
+    Image.fromarray(np.random.default_rng(1).integers(0, 256, (1024, 1024, 3), np.uint8)).save(file, "PNG")
+    assert file.tell() > 3_000_000
+    head = b'--part\r\nContent-Disposition: form-data; name="image"; filename="noise.png"\r\n\r\n'
+    form = head + file.getvalue() + b"\r\n--part--\r\n"
+    visitor.request("POST", "/detect", form, {"Content-Type": "multipart/form-data; boundary=part"})
+    with visitor.getresponse() as answer:
+        assert answer.status == 200
+        assert b"data-finding" in answer.read()
+
+
+def test_the_proxy_takes_requests_as_large_as_the_node_does() -> None:
+    assert f"client_max_body_size {MAX_HTTP_BODY_BYTES >> 20}m;" in CONFIG
+
+
+@pytest.mark.parametrize(
+    "path, status",
+    [
+        *((path, 200) for path in ("/", "/healthz", "/v1/status", "/v1/events")),
+        *(
+            (path, 403)
+            for path in ("/metrics", "/%6detrics", "/v1/peers", "/v1//peers", "/v1/bans", "/network")
+        ),
+    ],
+)
+def test_only_public_routes_pass(visitor: HTTPSConnection, path: str, status: int) -> None:
+    visitor.request("GET", path)
+    with visitor.getresponse() as answer:
+        assert answer.status == status
