@@ -27,3 +27,8 @@ def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str
     path.write_bytes(proof.content)
     shows = "" if proof.absence is None else f": {proof.absence.headline}"
     say(f"wrote {path}, {len(proof.content)} bytes{shows}")
+    if proof.awaits_checkpoint:
+        say(
+            "No checkpoint covers this image yet, so other machines need headers to verify the file. Save it again after "
+            "the administrators have run 'facechain checkpoint witness' or 'facechain checkpoint create'."
+        )

@@ -31,6 +31,8 @@ from .offline import ReadOnlyStore
 
 ROOM_BYTES: Final = 2**30
 """Of free disk, besides what an upgrade of the store needs: as much as it has."""
+CHECKPOINT_LAG_BLOCKS: Final = 256
+"""Four times the usual distance between checkpoints."""
 CONNECT_SECONDS: Final = 3.0
 
 
@@ -86,6 +88,17 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[Finding]:
         yield _port(name, endpoint)
     for peer in config.peers:
         yield _peer(peer)
+
+
+def examine_checkpoint(height: int, checkpoint_height: int | None) -> Finding:
+    """Check that administrators make blocks final: until then, proof files verify only with headers."""
+    cure = "each administrator runs: facechain checkpoint witness --key NAME"
+    if checkpoint_height is None:
+        return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
+    found = f"block {checkpoint_height}, {height - checkpoint_height} blocks below the tip"
+    if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
+        return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
+    return good("checkpoint", found)
 
 
 def _folder(config: NodeConfig) -> Finding:

@@ -33,6 +33,8 @@ class Proof:
     """The file, for `verify_proof` and `facechain verify`."""
     absence: JudgedAbsence | None = None
     """What it shows, if it is a proof of absence."""
+    awaits_checkpoint: bool = False
+    """No checkpoint covers the registration yet, so the file verifies elsewhere only with headers."""
 
 
 async def fetch_proof(
@@ -43,7 +45,9 @@ async def fetch_proof(
         content = await portable_proof(client, found)
         if content is None:
             raise NoProof("there is no evidence that holds")
-        return Proof(content=content)
+        story = found.claims[0].story
+        is_early = story is not None and (story.checkpoint_height or 0) < story.height
+        return Proof(content=content, awaits_checkpoint=is_early)
     pixel_hash = found.digest if found.image is None else found.image.pixel_hash
     if pixel_hash is None:
         raise NoProof("an image that cannot be registered has no proof of absence")

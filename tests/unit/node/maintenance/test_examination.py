@@ -40,6 +40,11 @@ def test_nothing_is_wrong_with_a_new_node(config: NodeConfig) -> None:
     assert bad(config) == {}
 
 
+def test_checkpoints_that_have_stopped_are_found() -> None:
+    states = [examination.examine_checkpoint(1_000, height).state for height in (None, 640, 960)]
+    assert states == [State.WARNING, State.WARNING, State.GOOD]
+
+
 def test_what_is_missing_is_named_with_its_cure(config: NodeConfig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(examination, "ROOM_BYTES", 2**80)
     monkeypatch.setattr(examination, "raise_limit", lambda: 64)
