@@ -69,32 +69,14 @@ def read(
 
 
 def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> Answer:
-    from ...media.marks.reading import read_marks
+    from ...media.marks.reading import read_marks, read_watermarks
 
-    watermark, trustmark = _read_watermarks(data, trustmarks)
-    told = read_marks(data, trust=trust)
-    if told is None and (watermark or trustmark):
-        told = {"manifest": None, "source_field": None, "labels": [], "manifests": {}}
-    if told is None:
-        return Answer(exit_code=ExitCode.NOT_FOUND, content={}, lines=[])
-    told |= {"watermark": watermark, "trustmark": trustmark}
-    state = told["manifest"] and told["manifest"]["state"]
+    metadata = read_marks(data, trust=trust)
+    marks = metadata or {"manifest": None, "source_field": None, "labels": [], "manifests": {}}
+    marks |= read_watermarks(data, trustmarks)
+    state = marks["manifest"] and marks["manifest"]["state"]
     exit_code = ExitCode.FAILED if state == "invalid" else ExitCode.OK
-    if state == "elsewhere" and not (watermark or trustmark):
+    if (metadata is None or state == "elsewhere") and not (marks["watermark"] or marks["trustmark"]):
         exit_code = ExitCode.NOT_FOUND
-    return Answer(exit_code=exit_code, content=told, lines=marks_lines(told))
-
-
-def _read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> tuple[str | None, str | None]:
-    """Return the 8 bytes of a picture's watermark, else those of its TrustMark, in hex."""
-    from ...media.pixels.image import decode_for_look
-    from ...media.watermark import read as read_watermark
-
-    pixels = decode_for_look(data)
-    if pixels is None:
-        return None, None
-    found = read_watermark(pixels)
-    if found is not None:
-        return found.code.hex(), None
-    other = trustmarks.read(pixels)
-    return None, None if other is None else other.hex()
+    lines = marks_lines(marks)
+    return Answer(exit_code=exit_code, content=marks if lines else {}, lines=lines)

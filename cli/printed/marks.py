@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from ..common.output import facts
+from ..escapes import escaped
 
 STATES: Final = {
     "trusted": "intact, by a signer that you trust",
@@ -45,15 +46,16 @@ _Row = tuple[str, object]
 
 
 def marks_lines(marks: Mapping[str, Any]) -> list[str]:
-    """Return the lines for what `read_marks` found, with the keys `watermark` and `trustmark` added."""
+    """Return the lines for what `read_marks` and `read_watermarks` found."""
     rows = [
         *(() if marks["manifest"] is None else _manifest_rows(marks["manifest"])),
         ("source (IPTC field)", marks["source_field"]),
         *(("unsigned label", f"{label['tool']}, in {label['field']}") for label in marks["labels"]),
         ("watermark", marks["watermark"]),
+        ("watermark", marks["watermark_not_checked"] and f"not checked: {marks['watermark_not_checked']}"),
         ("TrustMark", marks["trustmark"]),
     ]
-    return facts((_shown(name), _shown(text)) for name, text in rows if text)
+    return facts((escaped(name), escaped(str(text))) for name, text in rows if text)
 
 
 def _manifest_rows(manifest: Mapping[str, Any]) -> Iterator[_Row]:
@@ -97,8 +99,3 @@ def _step(step: Mapping[str, Any]) -> str:
     if step["certificate"] not in {"valid", "unchecked"}:
         parts.append(f"certificate {step['certificate']}")
     return "; ".join(filter(None, (*parts, ", ".join(step["actions"]), ", ".join(step["sources"]))))
-
-
-def _shown(text: object) -> str:
-    """Return text that cannot steer a terminal: a file may hold anything."""
-    return "".join(letter if letter.isprintable() else f"\\x{ord(letter):02x}" for letter in str(text))

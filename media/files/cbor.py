@@ -14,6 +14,9 @@ from typing import Any, Final
 from ...consensus.base.errors import DecodeError
 
 DEPTH_MAX: Final = 32
+ANY_KEYS_BYTES_MAX: Final = 2**14
+"""Longer input may have only text and bytes as keys: others can be chosen so that their hashes collide."""
+
 SIMPLE: Final = {20: False, 21: True}
 """CBOR's simple values for false and true."""
 
@@ -45,6 +48,7 @@ def _decode(data: bytes, on_map: Callable[[Mapping[Any, Any], bool], Any] | None
             semantic_decoders=_IgnoredTags(),
             str_errors="replace",
             max_depth=DEPTH_MAX,
+            strict_hashable_types=len(data) > ANY_KEYS_BYTES_MAX,
         )
     except cbor2.CBORDecodeError as error:
         raise DecodeError("CBOR", expected="a well-formed item", got=str(error)) from error

@@ -16,6 +16,8 @@ from .chunks import media_boxes
 SUPERBOX: Final = b"jumb"
 HEADER_BYTES: Final = 8
 LABEL_BYTES_MAX: Final = 1024
+BOXES_MAX: Final = 5000
+"""Side by side in one superbox."""
 
 _LABEL_AT: Final = HEADER_BYTES + 17
 """In a superbox: after the header of its description box, a type (16 bytes) and flags (1)."""
@@ -24,7 +26,9 @@ _LABEL_AT: Final = HEADER_BYTES + 17
 def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Yield type and content of consecutive boxes; DecodeError when they do not fill `content` exactly."""
     end = 0
-    for box in media_boxes(content):
+    for count, box in enumerate(media_boxes(content)):
+        if count == BOXES_MAX:
+            raise DecodeError("manifest", expected=f"at most {BOXES_MAX} boxes", got="more")
         if box.end > len(content):
             break
         end = box.end

@@ -42,6 +42,11 @@ MANIFESTS_MAX: Final = 100
 INFLATED_BYTES_MAX: Final = 2**24
 """Of all compressed manifests in one store together."""
 
+STORE_BOXES_MAX: Final = 20_000
+STORE_TEXT_BYTES_MAX: Final = 2**21
+"""Of all CBOR and JSON in one store together; thumbnails do not count."""
+NESTING_MAX: Final = 8
+
 STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
@@ -133,15 +138,17 @@ def split_store(store: bytes) -> dict[str, bytes]:
     manifests = _manifests(store)
     if len(manifests) > MANIFESTS_MAX:
         raise DecodeError("manifest store", expected=f"at most {MANIFESTS_MAX} manifests", got=len(manifests))
-    found: dict[str, bytes] = {}
+    inflated = []
     room = INFLATED_BYTES_MAX
     for packed in manifests:
         manifest, used = _inflate(packed, room)
         room -= used
-        label = jumbf.label_of(manifest)
-        found.pop(label, None)
-        found[label] = manifest
-    return found
+        inflated.append(manifest)
+    _check_size(inflated)
+    newest_first: dict[str, bytes] = {}
+    for manifest in reversed(inflated):
+        newest_first.setdefault(jumbf.label_of(manifest), manifest)
+    return dict(reversed(newest_first.items()))
 
 
 def newest_alone(store: bytes) -> bytes:
@@ -162,21 +169,19 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
         DecodeError: one is damaged, or they exceed `SAID_BYTES_MAX` together.
     """
     room = SAID_BYTES_MAX
-    for part, content in jumbf.superboxes(manifest):
-        if part != "c2pa.assertions":
+    stores = (content for part, content in jumbf.superboxes(manifest) if part == "c2pa.assertions")
+    for label, assertion in jumbf.superboxes(next(stores, b"")):
+        if not label.startswith(labels):
             continue
-        for label, assertion in jumbf.superboxes(content):
-            if not label.startswith(labels):
-                continue
-            encoded, decode = jumbf.first_box(assertion, b"cbor"), read_cbor
-            if encoded is None:
-                encoded, decode = jumbf.first_box(assertion, b"json") or b"", _read_json
-            room -= len(encoded)
-            if room < 0:
-                raise DecodeError("manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more")
-            item = decode(encoded)
-            if isinstance(item, dict):
-                yield label, item
+        encoded, decode = jumbf.first_box(assertion, b"cbor"), read_cbor
+        if encoded is None:
+            encoded, decode = jumbf.first_box(assertion, b"json") or b"", _read_json
+        room -= len(encoded)
+        if room < 0:
+            raise DecodeError("manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more")
+        item = decode(encoded)
+        if isinstance(item, dict):
+            yield label, item
 
 
 def maps_in(content: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
@@ -213,6 +218,24 @@ def _manifests(store: bytes) -> list[bytes]:
     if not found:
         raise DecodeError("manifest store", expected="a manifest", got="none")
     return found
+
+
+def _check_size(level: list[bytes]) -> None:
+    """Refuse manifests that would take long to decode, here or in C2PA's library."""
+    count = text_bytes = 0
+    for _ in range(NESTING_MAX):
+        below = []
+        for kind, content in (box for superbox in level for box in jumbf.boxes(superbox)):
+            count += 1
+            text_bytes += len(content) if kind in {b"cbor", b"json"} else 0
+            if count > STORE_BOXES_MAX or text_bytes > STORE_TEXT_BYTES_MAX:
+                limits = f"at most {STORE_BOXES_MAX} boxes and {STORE_TEXT_BYTES_MAX} bytes of CBOR and JSON"
+                raise DecodeError("manifest store", expected=limits, got="more")
+            if kind == jumbf.SUPERBOX:
+                below.append(content)
+        level = below
+    if level:
+        raise DecodeError("manifest store", expected=f"at most {NESTING_MAX} levels of boxes", got="more")
 
 
 def _inflate(manifest: bytes, bytes_max: int) -> tuple[bytes, int]:

@@ -9,11 +9,14 @@ from typing import Any
 
 from ..errors import MarkError
 from ..files.formats import format_of
+from ..pixels.image import ImageRejected, decode_for_look, decode_image
+from ..watermark import read as read_watermark
 from .facts import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts
 from .facts.trust import NO_TRUST, TrustLists
 from .manifest_store import ACTIONS, REGISTRATION, SOFT_BINDING, maps_in
 from .stores import Store, open_context, read_store
+from .trustmark_reader import TrustMarkReader
 
 
 def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
@@ -39,6 +42,19 @@ def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST)
         "manifest": None if presence is Presence.NONE else _summary(facts.manifest, store),
         "manifests": store.content.get("manifests", {}),
     }
+
+
+def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str | None]:
+    """Return an image's `watermark`, else its `trustmark`, in hex; `watermark_not_checked` says why neither was looked for."""
+    found: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
+    try:
+        pixels = decode_for_look(data) or decode_image(data)  # only the second says what is wrong
+    except ImageRejected as error:
+        return found | {"watermark_not_checked": f"expected {error.expected}, got {error.got}"}
+    if (watermark := read_watermark(pixels)) is not None:
+        return found | {"watermark": watermark.code.hex()}
+    trustmark = trustmarks.read(pixels)
+    return found | {"trustmark": None if trustmark is None else trustmark.hex()}
 
 
 def _summary(facts: ManifestFacts, store: Store) -> dict[str, Any]:

@@ -34,7 +34,8 @@ from facechain.consensus.statement import Statement, StatementHeader
 from facechain.consensus.upgrade import Schedule
 from facechain.consensus.work import bits_to_target, target_to_bits
 from facechain.media.files.formats import PNG_SIGNATURE
-from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
+from facechain.media.marks.facts.unchecked import read_unchecked
+from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest, split_store
 from facechain.media.pixels.image import ImageRejected, decode_for_look, decode_image, pixel_hash
 from facechain.media.pixels.perceptual import perceptual_hash
 from support.chain import ADMIN, PRODUCER, SUBMITTER, ChainBuilder, make_batch, make_genesis
@@ -229,6 +230,8 @@ def _read_store(data: bytes) -> None:
     ):
         find_store(picture + data)
     read_manifest(data)
+    for manifest in split_store(data).values():
+        read_unchecked(manifest)
     newest_alone(data)
 
 

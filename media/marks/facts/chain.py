@@ -18,6 +18,8 @@ from ..source_type import term_of
 from .values import ACTIVE, PARENT, Origin, Step
 
 STEPS_MAX: Final = 1000
+ACTIONS_MAX: Final = 2000
+"""Actions and templates of one manifest."""
 NAME_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 50
 
@@ -130,6 +132,7 @@ def _relationship(ingredient: Mapping[str, Any]) -> str:
 
 def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
     actions: list[Mapping[str, Any]] = []
+    templates: list[Mapping[str, Any]] = []
     sources: list[str] = []
     fields: dict[str, Any] = {}
     for assertion in maps_in(manifest, "assertions"):
@@ -138,10 +141,12 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
             listed = maps_in(content, "actions")
             listed += [related for action in listed for related in maps_in(action, "related")]
             actions += listed
-            sources += _action_sources(listed, maps_in(content, "templates"))
+            templates += maps_in(content, "templates")
         elif isinstance(content, dict) and label.startswith(METADATA):
             sources += _source_types(content)
             fields |= {key.rpartition(":")[2]: value for key, value in content.items()}
+    if len(actions) + len(templates) > ACTIONS_MAX:
+        raise DecodeError("manifest", expected=f"at most {ACTIONS_MAX} actions", got="more")
     software = [item.get("name") for item in maps_in(manifest, "claim_generator_info")]
     is_capture = "Make" in fields and not maps_in(manifest, "ingredients")
     return replace(
@@ -149,7 +154,7 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
         camera=" ".join(_names(map(fields.get, ("Make", "Model")))) or None if is_capture else None,
         software=_names(software or [manifest.get("claim_generator")])[:NAMES_MAX],
         actions=_names(action.get("action") for action in actions)[:NAMES_MAX],
-        sources=_terms(sources),
+        sources=_terms((*_action_sources(actions, templates), *sources)),
     )
 
 

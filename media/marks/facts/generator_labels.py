@@ -5,13 +5,15 @@ no label. No text of a field leaves this module, since most hold a prompt.
 
 Sources: `modules/images.py` and `processing.py` of AUTOMATIC1111's web UI; `nodes.py` and `nodes_images.py` of ComfyUI;
 `image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; NovelAI's `novelai-image-metadata`; GB 45438-2025, annex E.
+Grok's fields are not documented, and are taken from its files.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
+from itertools import islice
 from typing import Final
 
 from ...files.formats import JPEG, format_of
@@ -25,11 +27,18 @@ COMFYUI: Final = "ComfyUI"
 INVOKEAI: Final = "InvokeAI"
 FOOOCUS: Final = "Fooocus"
 NOVELAI: Final = "NovelAI"
+GROK: Final = "Grok"
 AIGC: Final = "AIGC label (GB 45438)"
+
+EXIF_FIELDS_MAX: Final = 1000
 
 _COMMENTS: Final = ("parameters", "usercomment", "comment", "imagedescription", "xpcomment")
 _COMFY_TAGS: Final = ("make", "model", "imagedescription", "documentname", "usercomment", "copyright")
 _GRAPH: Final = r'"class_type\\?"\s*:|"last_node_id\\?"\s*:'
+_STEPS: Final = r"\bSteps: \d+, "
+_SAMPLER: Final = r", Sampler: (?:Euler|DPM|DDIM|DDPM|LMS|PLMS|Heun|UniPC|LCM|Restart)|, CFG scale: \d"
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_GROK_SIGNATURE: Final = re.compile(r"Signature: [A-Za-z0-9+/]{64,}={0,2}")
 _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
 """1: generated, 2: possibly generated, 3: suspected."""
 
@@ -51,12 +60,13 @@ _FIELDS: Final = (
     _Field(FOOOCUS, ("fooocus_scheme", "makernote"), (r"\A(?:fooocus|a1111)\Z",), has_prompt=False),
     _Field(FOOOCUS, ("software",), (r"\AFooocus",), has_prompt=False),
     _Field(FOOOCUS, _COMMENTS, (r'(?:"[Vv]ersion": ?"|, Version: )Fooocus',)),
-    _Field(NOVELAI, ("software",), (r"\ANovelAI\b",), has_prompt=False),
+    _Field(NOVELAI, ("software", "source"), (r"\ANovelAI\b",), has_prompt=False),
     _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"Software": ?"NovelAI"')),
     _Field(NOVELAI, _COMMENTS, (r"\A\{", r'"uc\\?":', r'"sampler\\?":', r'"steps\\?":')),
-    _Field(AUTOMATIC1111, _COMMENTS, (r"\bSteps: \d+, ", r", (?:Sampler: \w|CFG scale: \d)")),
+    _Field(AUTOMATIC1111, ("parameters",), (_STEPS, r", (?:Sampler|Seed): ")),
+    _Field(AUTOMATIC1111, _COMMENTS, (_STEPS, _SAMPLER)),
     _Field(COMFYUI, ("prompt", "workflow"), (r"\A\s*\{", _GRAPH)),
-    _Field(COMFYUI, ("workflow",), (r"\A\s*\{", r'"nodes"\s*:', r'"widgets_values"\s*:')),
+    _Field(COMFYUI, ("workflow",), (r"\A\s*\{", r'"nodes"\s*:', r'"(?:widgets_values|links)"\s*:')),
     _Field(COMFYUI, _COMFY_TAGS, (r"(?i)\A(?:(?:prompt|workflow): ?)?\{", _GRAPH)),
     _Field(INVOKEAI, ("invokeai_metadata", "invokeai_graph", "invokeai_workflow", "invokeai"), (r"\A\s*\{",)),
     _Field(INVOKEAI, ("sd-metadata",), (r"\A\s*\{", r'"(?:app_id|model_weights)"')),
@@ -75,9 +85,12 @@ _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescrip
 def read_labels(data: bytes) -> tuple[Label, ...]:
     """Return one label for each tool that left its metadata in an image file."""
     found: dict[str, Label] = {}
-    for place, key, text in _fields(data):
+    exif = list(islice(exif_texts(data), EXIF_FIELDS_MAX))
+    for place, key, text in (*_fields(data), *(("EXIF", *item) for item in exif)):
         if (tool := tool_of(key, text)) is not None:
             found.setdefault(tool, Label(tool=tool, field=place))
+    if _is_of_grok(dict(exif)):
+        found[GROK] = Label(tool=GROK, field="EXIF")
     return tuple(found.values())
 
 
@@ -97,8 +110,15 @@ def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
     return is_novelai or key.lower() in _PROMPT_KEYS
 
 
+def _is_of_grok(exif: Mapping[str, str]) -> bool:
+    """Grok writes a signature that only xAI can check, and a UUID as the artist. Neither says anything alone."""
+    return bool(
+        _GROK_SIGNATURE.match(exif.get("ImageDescription", "")) and _UUID.fullmatch(exif.get("Artist", ""))
+    )
+
+
 def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
-    """Yield place, key and text of each field that may be a label."""
+    """Yield place, key and text of each field outside EXIF that may be a label."""
     text_place = "JPEG comment" if format_of(data) is JPEG else "PNG text"
     for block in find_blocks(data):
         if block.kind is Kind.TEXT:
@@ -106,4 +126,3 @@ def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
         elif block.kind is Kind.XMP:
             for name in ("AIGC", "UserComment"):
                 yield from (("XMP", name, text) for text in read_property(block.content, name))
-    yield from (("EXIF", name, text) for name, text in exif_texts(data))
