@@ -85,7 +85,6 @@ MOVED: Final[dict[str, str]] = {
     "consensus.absence_file": "consensus.audit.absence_file",
     "consensus.archive": "media.files.archive",
     "consensus.cbor": "media.files.cbor",
-    "consensus.detection": "media.marks.detection",
     "consensus.ed25519": "consensus.base.ed25519",
     "consensus.encoding": "consensus.base.encoding",
     "consensus.errors": "consensus.base.errors",
@@ -150,7 +149,7 @@ MOVED: Final[dict[str, str]] = {
     "gan.loop": "gan.training.loop",
     "gan.losses": "gan.model.losses",
     "gan.marks.certificates": "media.marks.certificates",
-    "gan.marks.hearing": "media.marks.signals",
+    "gan.marks.hearing": "media.verdict.released",
     "gan.marks.manifest": "media.marks.manifest",
     "gan.marks.marker": "media.marks.marker",
     "gan.marks.packets": "media.marks.packets",
@@ -330,6 +329,12 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
         "cli.production.privacy_report",
     ),
     "cli.role_proof": ("cli.printed.role_proof", "node.client.auditing.role_proof"),
+    "consensus.detection": (
+        "media.verdict.file_signals",
+        "media.verdict.released",
+        "media.verdict.results",
+        "media.verdict.rules",
+    ),
     "node.batch_source": (
         "media.files.source",
         "node.client.batch.source",
@@ -360,6 +365,15 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "cli.marks.read": {
         "STATES": "cli.printed.marks:STATES",
         "UNKNOWN_SIGNER": "cli.printed.marks:UNKNOWN_SIGNER",
+    },
+    "consensus.detection": {
+        "Heard": "SignalResult",
+        "Layer": "Signal",
+        "Sure": "Confidence",
+        "hear_no_registry": "media.verdict.registry_signals:registry_skipped",
+        "hear_registry": "media.verdict.registry_signals:registry_results",
+        "hear_unknown_trustmark": "media.verdict.registry_signals:unknown_trustmark",
+        "hear_watermark": "media.verdict.registry_signals:watermark_result",
     },
     "gan.errors": {
         "CertificateError": "media.errors:CertificateError",

@@ -57,7 +57,7 @@ def detect_each(
     api: str,
     data_dir: DataDir,
 ) -> None:
-    """Check each image through the node at `api`, and pass each answer to `tell`."""
+    """Pass the answer for each image to `tell`; for programs written against commit a9bab1c."""
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
             tell(item)

@@ -119,13 +119,18 @@ def wait_options(command: Command) -> Command:
     )(with_timeout)
 
 
-def trust_options(command: Command) -> Command:
-    """Add `--trust` and `--trust-network`: whose signatures under marks count, and which network."""
-    command = click.option(
+def trust_network_option(command: Command) -> Command:
+    """`--trust-network`, handed on as `trust_network: str | None`."""
+    return click.option(
         "--trust-network",
         metavar="ID|FILE",
         help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
     )(command)
+
+
+def trust_options(command: Command) -> Command:
+    """Add `--trust` and `--trust-network`: whose signatures under marks count, and which network."""
+    command = trust_network_option(command)
     return click.option(
         "--trust",
         type=click.Path(path_type=Path, exists=True, dir_okay=False),

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.proofs import Verdict
     from ...consensus.audit.provenance import StageFact, Story
     from ...consensus.payloads import Stage
+    from ...media.matching.comparison import Comparison
 
 LOOK_BITS: Final = 256
 NONE: Final = "none"
@@ -60,7 +61,7 @@ def judgement_json(audit: Audit) -> dict[str, Any]:
 
 def audit_json(audit: Audit) -> dict[str, Any]:
     """Return an audit for --json."""
-    image = audit.image
+    image, match = audit.image, _match_json(audit)
     search = None if audit.judgement is None else audit.judgement.search
     return {
         **judgement_json(audit),
@@ -75,24 +76,21 @@ def audit_json(audit: Audit) -> dict[str, Any]:
         },
         "network_trusted": audit.network_trusted,
         "searched": None if search is None else search.facts(),
-        "match": _match_json(audit),
+        "confirmed": None if match is None else match["confirmed"],
+        "match": match,
         "claims": [claim_json(claim) for claim in audit.claims],
     }
 
 
 def _match_json(audit: Audit) -> dict[str, Any] | None:
-    from ...media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+    from ...media.pixels.perceptual import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 
-    likeness = audit.likeness
-    if likeness is None:
+    found = None if audit.lookup is None else audit.lookup.match_json()
+    if found is None:
         return None
     return {
-        "distance": likeness.distance,
-        "recomputed_from_pixels": likeness.recomputed,
-        "pixel_hash": likeness.pixel_hash.hex(),
-        "file_hash": likeness.file_hash.hex(),
-        "change": likeness.change or None,
-        "threshold": likeness.threshold or MATCH_DISTANCE,
+        **found,
+        "recomputed_from_pixels": found["comparison"] is not None,
         "false_match_rate_bound": MATCH_FALSE_RATE_BOUND,
         "pairs_measured": MATCH_PAIRS_MEASURED,
     }
@@ -211,22 +209,29 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
     return lines
 
 
-def _match_lines(audit: Audit) -> Iterator[str]:
-    from ...media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
+def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
+    """Yield the outcome of the comparison with a registered image, and the regions that differ."""
+    if comparison is None:
+        yield "not compared with the registered image: the node does not hold it"
+    elif not comparison.regions:
+        yield "compared with the registered image: no region differs"
+    else:
+        boxes = (region.image for region in comparison.regions)
+        places = "; ".join(f"{box.width}x{box.height} at ({box.left}, {box.top})" for box in boxes)
+        yield f"compared with the registered image, these regions differ: {places}"
 
-    likeness = audit.likeness
-    if likeness is None:
+
+def _match_lines(audit: Audit) -> Iterator[str]:
+    from ...media.matching.chance import describe_false_match_chance
+
+    if audit.lookup is None or (match := audit.lookup.match) is None:
         return
-    how = (
-        "computed from the registered pixels"
-        if likeness.recomputed
-        else "by the node's word: it does not hold the image"
-    )
-    yield f"distance {likeness.distance} of {LOOK_BITS} bits ({how}); alike up to {likeness.threshold or MATCH_DISTANCE}"
-    yield (
-        f"at this threshold the measured false-match rate is 0 of {MATCH_PAIRS_MEASURED:,} pairs of different faces "
-        f"(below {MATCH_FALSE_RATE_BOUND:.1e} at 95 %); what follows is about the registered image"
-    )
+    yield from comparison_lines(match.comparison)
+    if match.distance is not None:
+        how = "by the node's word" if match.comparison is None else "computed from the registered pixels"
+        yield f"distance {match.distance} of {LOOK_BITS} bits ({how}); a candidate up to {match.threshold}"
+        yield describe_false_match_chance(audit.lookup.visual.images)
+    yield "what follows is about the registered image"
 
 
 def verdict_lines(verdict: Verdict) -> list[str]:

@@ -6,7 +6,9 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from ...media.verdict.wording import sentence
 from ..common.output import columns
+from .audit import comparison_lines
 from .audit_rows import UNREADABLE, Row, shown, summary
 
 if TYPE_CHECKING:
@@ -22,16 +24,22 @@ def detection_json(item: Detected) -> dict[str, Any]:
 
 
 def detection_lines(item: Detected) -> list[str]:
-    """Return an answer about one picture for people, layer by layer."""
+    """Return an answer about one image for people, signal by signal."""
     if item.found is None:
         return [_line(item)]
-    rows = [(layer.layer.value, layer.sure or "", shown(layer.text)) for layer in item.found.layers]
-    headline = f"{item.found.finding.value.upper().replace('-', ' ')}: {shown(item.found.headline)}"
-    return [headline, "", *columns(("LAYER", "SURE", "SAYS"), rows)]
+    found = item.found
+    lines = [f"{found.finding.value.upper().replace('-', ' ')}: {found.headline}", *found.notes]
+    if found.match is not None and found.match.comparison is not None:
+        lines += map(sentence, comparison_lines(found.match.comparison))
+    rows = [(signal.layer.label, signal.sure or "", shown(signal.text)) for signal in found.layers]
+    omitted = (
+        ["", "Not checked:", *(f"  {shown(text)}" for text in found.not_checked)] if found.not_checked else []
+    )
+    return [*map(shown, lines), "", *columns(("SIGNAL", "CONFIDENCE", "RESULT"), rows), *omitted]
 
 
 def detection_row(item: Detected, *, as_json: bool) -> str:
-    """Return an answer about one of many pictures in a line."""
+    """Return an answer about one of many images in a line."""
     return json.dumps(detection_json(item)) if as_json else _line(item)
 
 

@@ -1,4 +1,4 @@
-"""`facechain detect`: is this picture marked or registered as synthetic? All layers are asked."""
+"""`facechain detect`: is this image marked or registered as AI-generated, and who says so?"""
 
 from __future__ import annotations
 
@@ -7,18 +7,20 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.marker_files import read_pem
 from ...media.marks.trustmark_reader import TrustMarkReader
-from ..common.options import api_option, data_dir_option, examples, json_option, trust_options
-from ..common.output import emit, say
+from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
+from ..common.output import emit, say, say_left_out, show
+from ..common.trust_lists import trust_lists_option
+from ..common.trusted_network import node_client
 from ..common.watermarking import trustmark_models_option
 
 if TYPE_CHECKING:
+    from ...media.marks.facts.trust import TrustLists
     from ...node.settings.data_dir import DataDir
 
 
 @click.command(
-    short_help="Tell whether pictures are marked or registered as synthetic.",
+    short_help="Tell whether images are marked or registered as AI-generated.",
     epilog=examples(
         "facechain detect photo.jpg",
         "facechain detect downloads/ --json",
@@ -32,7 +34,8 @@ if TYPE_CHECKING:
     required=True,
     type=click.Path(path_type=Path, exists=True),
 )
-@trust_options
+@trust_lists_option
+@trust_network_option
 @trustmark_models_option
 @api_option
 @data_dir_option
@@ -40,45 +43,39 @@ if TYPE_CHECKING:
 def detect(
     *,
     pictures: tuple[Path, ...],
-    trust: Path | None,
+    trust_lists: TrustLists,
     trust_network: str | None,
     trustmark_models: Path | None,
     api: str,
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Tell whether a picture is marked or registered as synthetic, which layer says so, and how sure it is.
+    """Tell whether an image is marked or registered as AI-generated, who says so, and with what confidence.
 
-    Asked are its signed manifest, its metadata, its watermark, and a node's registry, by exact pixels and by its look. A
-    folder or zip archive stands for all pictures in it. Nothing that a picture names is fetched.
+    Five signals are checked: its Content Credentials, its unsigned metadata, its watermark, and an exact or visual match in
+    a node's registry. A folder or zip archive stands for all images in it. The node gets only hashes, and nothing that an
+    image links to is fetched. The rules are in docs/detect.md.
 
-    Exit codes: 0 claimed synthetic, 1 no mark found, which does not say that a camera took it, 2 a changed copy, 3 usage, 4
-    the file says nothing and no node answers, 7 withdrawn or disputed, 8 nothing settled.
+    Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2 a copy of such
+    an image or one that resembles it, 3 usage, 4 the file says nothing and no node answers, 7 withdrawn or disputed, 8
+    inconclusive.
     """
     from ...media.files.finder import holds_many
-    from ...media.marks.certificates import read_roots
-    from ...node.client.detecting import Detected
-    from ..common.auditing import detect_each
     from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary
 
-    roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))
     is_one = len(pictures) == 1 and not holds_many(pictures[0])
-    found: list[Detected] = []
-
-    def tell(item: Detected) -> None:
-        found.append(item)
-        if not is_one:
-            click.echo(detection_row(item, as_json=as_json))
-
-    detect_each(
-        pictures,
-        tell,
-        roots=roots,
-        trustmarks=TrustMarkReader(trustmark_models, say),
-        trust_network=trust_network,
-        api=api,
-        data_dir=data_dir,
-    )
+    found = []
+    with node_client(api, data_dir, trust_network) as node:
+        for item in node.detect_many(
+            pictures,
+            roots=trust_lists.signers,
+            tsa_roots=trust_lists.time_stamps,
+            trustmarks=TrustMarkReader(trustmark_models, say),
+            on_left_out=say_left_out,
+        ):
+            found.append(item)
+            if not is_one:
+                show(detection_row(item, as_json=as_json))
     if is_one:
         emit(detection_json(found[0]), as_json=as_json, lines=detection_lines(found[0]))
         return found[0].exit_code

@@ -78,6 +78,8 @@ class Story:
     """(author, reason) of withdrawals of the whole batch."""
     author_name: str | None = None
     """What administrators call the author."""
+    block_time_ms: int = 0
+    """The time in the block's header, which is the day that a sentence names."""
 
     def stage(self, reference: bytes) -> StageFact | None:
         """Return a stage by statement id."""
@@ -130,6 +132,7 @@ def tell_story(evidence: Evidence) -> Story:
         sealed_by=block.header.producer,
         not_before_ms=median_time_past([item.time_ms for item in evidence.ancestors]),
         not_after_ms=block.header.time_ms + genesis.params.future_limit_ms,
+        block_time_ms=block.header.time_ms,
         claimed_time_ms=header.claimed_time_ms,
         tip_height=evidence.anchor.height,
         tip_hash=evidence.anchor.hash,

@@ -45,6 +45,8 @@ class Cause(StrEnum):
     LAYER_FAILED = "layer-failed"
     SEARCH_INCOMPLETE = "search-incomplete"
     """Whoever was asked may not know all registrations."""
+    OTHER_WATERMARK = "other-watermark"
+    """The image carries the watermark of a registered image that it does not match."""
     OTHER_REGISTRATION = "other-registration"
     """Another registration of the same pixels disagrees with the one that decides."""
 

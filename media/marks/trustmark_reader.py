@@ -23,6 +23,11 @@ class TrustMarkReader:
         self._opened: TrustMarks | None = None
         self._is_open = False
 
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the models have been loaded."""
+        return self._opened is not None
+
     def open(self) -> TrustMarks | None:
         """Return the loaded models, or None if the package or the models are missing."""
         from .trustmark import open_trustmarks

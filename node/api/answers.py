@@ -7,37 +7,9 @@ against answers of a node.
 from __future__ import annotations
 
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Final
 
-Schema: TypeAlias = dict[str, Any]
-
-HEX: Final[Schema] = {"type": "string", "pattern": "^[0-9a-f]{64}$"}
-TEXT: Final[Schema] = {"type": "string"}
-NUMBER: Final[Schema] = {"type": "integer", "minimum": 0}
-REAL: Final[Schema] = {"type": "number"}
-FLAG: Final[Schema] = {"type": "boolean"}
-
-
-def record(*unsure: str, **members: Schema) -> Schema:
-    """Return the schema of an object; the `unsure` members are not always there."""
-    required = [name for name in members if name not in unsure]
-    return {"type": "object", "properties": members, "required": required}
-
-
-def some(item: Schema) -> Schema:
-    """Return the schema of a list."""
-    return {"type": "array", "items": item}
-
-
-def maybe(schema: Schema) -> Schema:
-    """Return the schema of what may be null."""
-    return {"anyOf": [schema, {"type": "null"}]}
-
-
-def named(name: str) -> Schema:
-    """Return a reference to one of `COMPONENTS`."""
-    return {"$ref": f"#/components/schemas/{name}"}
-
+from .base.schemas import FLAG, HEX, NUMBER, REAL, TEXT, Schema, maybe, named, record, some
 
 _REASONS: Final = some(record(cause=TEXT, severity=TEXT, text=TEXT))
 _STAGE_FIELDS: Final = {
@@ -64,6 +36,20 @@ _NAMED_STAGE: Final[Schema] = {
         ),
     ]
 }
+_REGISTERED_IMAGE: Final = record(
+    result=TEXT, pixel_hash=HEX, file_hash=HEX, author=HEX, author_name=maybe(TEXT), time_ms=NUMBER, model=maybe(TEXT),
+    batch=HEX, record_index=NUMBER, height=NUMBER, public=FLAG,
+)  # fmt: skip
+_BOX: Final = record(left=NUMBER, top=NUMBER, width=NUMBER, height=NUMBER)
+_COMPARISON: Final = record(
+    outcome=TEXT, regions=some(record(image=_BOX, reference=_BOX)), changed_share=REAL, image_size=some(NUMBER),
+    reference_size=some(NUMBER), mirrored=FLAG, rotation_degrees=REAL,
+)  # fmt: skip
+_MATCH: Final = record(
+    pixel_hash=HEX, file_hash=HEX, confirmed=FLAG, comparison=maybe(_COMPARISON), has_watermark=FLAG, has_manifest=FLAG,
+    distance=maybe(NUMBER), threshold=maybe(NUMBER), change=maybe(TEXT), images_searched=NUMBER,
+    false_match_chance=maybe(REAL),
+)  # fmt: skip
 _BLOCK_NAME: Final = record(height=NUMBER, hash=HEX)
 _SYNC: Final = {
     "syncing": FLAG,
@@ -484,6 +470,12 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             parts=some({"type": "object"}),
             objects={"type": "object"},
             left_out=some(TEXT),
+        ),
+        "post_detect": record(
+            result=TEXT, sure=maybe(TEXT), headline=TEXT, confirmed=maybe(FLAG), notes=some(TEXT), not_checked=some(TEXT),
+            layers=some(record(layer=TEXT, result=TEXT, sure=maybe(TEXT), says=TEXT)),
+            registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH),
+            file=record(manifest={"type": "object"}, source_field=maybe(TEXT), labels=some(record(tool=TEXT, field=TEXT))),
         ),
         "put_object": record(hash=HEX, size_bytes=NUMBER),
         "post_objects": record(kept=NUMBER, known=NUMBER),

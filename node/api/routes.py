@@ -32,6 +32,7 @@ from .handlers import registry_handlers as registry
 from .handlers import soft_bindings as bindings
 from .handlers import write_handlers as write
 from .handlers.binding_values import ALGORITHMS
+from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .views.registry import STEPS
 
@@ -429,6 +430,14 @@ ROUTES: Final[tuple[Route, ...]] = (
             "value": {"type": "string", "pattern": BOUND},
         },
         errors=(404, 408, 413, 415),
+    ),
+    Route(
+        method="POST",
+        path="/v1/detect",
+        handler=post_detect,
+        summary="Whether an image is marked or registered as AI-generated, and who says so",
+        takes=("image/*", OCTETS),
+        errors=(408, 413),
     ),
     Route(
         method="POST",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -28,12 +28,13 @@ from .base.errors import CheckFailedError
 from .base.events import follow
 from .base.threads import in_thread
 from .compliance import SAMPLE_IMAGES
-from .detecting import Detected, detect_images
+from .detecting import Detected, Detector
 from .submitting.authoring import Author
 from .submitting.outbox import Outbox
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.files.finder import LeftOut
     from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.many import Audited
@@ -140,27 +141,51 @@ class AsyncNodeClient:
         return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._keeper())
 
     async def detect(
-        self, image: Path | bytes, *, roots: bytes = b"", trustmarks: TrustMarkReader | None = None
+        self,
+        image: Path | bytes,
+        *,
+        roots: bytes = b"",
+        tsa_roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
     ) -> Detected:
-        """Check whether one image is marked or registered as AI-generated, and who says so.
+        """Check whether an image is marked or registered as AI-generated, and who says so. The node gets only hashes.
 
-        `roots` are the certificates, in PEM, of the authorities whose C2PA signers you trust.
+        Args:
+            image: a file, or its bytes.
+            roots: certificates, in PEM, of the authorities whose C2PA signers you trust.
+            tsa_roots: the same for time stamps only.
+            trustmarks: also reads Adobe's TrustMark.
         """
-        data = await in_thread(read_image_file, image) if isinstance(image, Path) else image
-        (found,) = [item async for item in self.detect_many([data], roots=roots, trustmarks=trustmarks)]
-        return replace(found, name=str(image)) if isinstance(image, Path) else found
+        detector = self._detector(roots, tsa_roots, trustmarks)
+        if isinstance(image, bytes):
+            return await detector.detect(image, "image")
+        return await detector.detect(await in_thread(read_image_file, image), str(image))
 
     def detect_many(
         self,
         images: Path | Iterable[Path | bytes],
         *,
         roots: bytes = b"",
+        tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
+        on_left_out: Callable[[LeftOut], object] | None = None,
     ) -> AsyncGenerator[Detected, None]:
-        """Check folders, zip archives, files and bytes, and yield an answer for each image, readable or not."""
+        """Check folders, zip archives, files and bytes as `detect` does, and yield an answer for each image.
+
+        `on_left_out` is called for each folder or archive that also holds other files.
+        """
         given = [images] if isinstance(images, Path) else images
-        return detect_images(
-            self.api, given, roots=roots, trustmarks=trustmarks, trusted=self._trusted, keeper=self._keeper()
+        return self._detector(roots, tsa_roots, trustmarks).detect_each(given, on_left_out)
+
+    def _detector(self, roots: bytes, tsa_roots: bytes, trustmarks: TrustMarkReader | None) -> Detector:
+        from ...media.marks.facts.trust import TrustLists
+
+        return Detector(
+            client=self.api,
+            trust=TrustLists(signers=roots, time_stamps=tsa_roots),
+            trustmarks=trustmarks,
+            network_id=self._trusted,
+            keeper=self._keeper(),
         )
 
     async def proof(self, image: Image | Audit) -> Proof:

@@ -1,32 +1,33 @@
-"""What all layers say of pictures: the marks in the file, then a node's registry.
+"""Check images: read what each file says about itself, look it up through a node, and make the verdict.
 
-Owns the order of the questions. A node that does not answer leaves its layers open and is asked no more; the file is read all
-the same.
+A node that does not answer is not asked again; the files are read all the same.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .base.errors import ClientError, ExitCode, UnreachableError
+from .base.errors import ClientError, ExitCode, UnreachableError, UsageError
 from .base.threads import in_thread
 
 if TYPE_CHECKING:
-    from ...media.marks.detection import Detection, Heard
+    from ...media.files.finder import LeftOut
+    from ...media.marks.facts.trust import TrustLists
     from ...media.marks.trustmark_reader import TrustMarkReader
-    from .auditing.audited_image import AuditedImage
+    from ...media.verdict.audited_image import AuditedImage
+    from ...media.verdict.lookup import Lookup
+    from ...media.verdict.results import Detection
+    from ...media.verdict.rules import NoLookup
     from .auditing.trust_store import Keeper
     from .base.api import NodeApi
-    from .base.images import Registration
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detected:
-    """One picture and what was found, or why it cannot be read."""
+    """One image and what was found, or why it cannot be read."""
 
     name: str
     found: Detection | None
@@ -34,23 +35,81 @@ class Detected:
     error: str = ""
 
 
-async def detect_images(
-    client: NodeApi,
-    given: Iterable[Path | bytes],
-    *,
-    roots: bytes,
-    trustmarks: TrustMarkReader | None,
-    trusted: bytes | None,
-    keeper: Keeper | None,
-) -> AsyncGenerator[Detected, None]:
-    """Check each image and yield the answer; `roots` are certificates, in PEM, of authorities to trust."""
-    registry = _Registry(client, trusted, keeper)
-    pictures = _each_picture(given)
-    while (item := await in_thread(next, pictures, None)) is not None:
-        yield await _detect(*item, roots=roots, trustmarks=trustmarks, registry=registry)
+@dataclass(slots=True, kw_only=True)
+class Detector:
+    """Checks images through one node."""
+
+    client: NodeApi
+    trust: TrustLists
+    trustmarks: TrustMarkReader | None
+    network_id: bytes | None
+    keeper: Keeper | None
+    unreachable: str = ""
+    """Why the node is not asked any more."""
+
+    async def detect_each(
+        self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
+    ) -> AsyncGenerator[Detected, None]:
+        """Yield an answer for each image, and for each file in a folder or archive."""
+        files = _each_file(given, on_left_out)
+        while (item := await in_thread(next, files, None)) is not None:
+            name, data = item
+            yield _unreadable(name, data) if isinstance(data, ClientError) else await self.detect(data, name)
+
+    async def detect(self, data: bytes, name: str) -> Detected:
+        """Return the answer for the bytes of one file."""
+        from ...media.marks.facts.reader import read_facts
+        from ...media.pixels.image import ImageRejected
+        from ...media.verdict.audited_image import examine_image
+        from ...media.verdict.results import Finding
+        from ...media.verdict.rules import make_verdict, omitted_watermarks, verdict_by_metadata
+
+        file = await in_thread(read_facts, data, trust=self.trust)
+        try:
+            image = await in_thread(examine_image, data, name)
+        except ImageRejected as error:
+            found = verdict_by_metadata(file, error)
+            if found is None:
+                return _unreadable(name, UsageError(name, expected=error.expected, got=error.got))
+            return Detected(name=name, found=found, exit_code=found.finding.exit_code)
+        lookup = await self._look_up(image)
+        reads_trustmarks = self.trustmarks is not None and self.trustmarks.is_loaded
+        omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=reads_trustmarks)
+        found = make_verdict(file, lookup, not_checked=omitted)
+        is_open = found.finding is Finding.CANNOT_TELL and self.unreachable
+        return Detected(
+            name=name, found=found, exit_code=ExitCode.UNREACHABLE if is_open else found.finding.exit_code
+        )
+
+    async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:
+        from ...media.verdict.lookup import look_up
+        from ...media.verdict.rules import NoLookup
+        from .auditing.registry import RemoteRegistry
+
+        registry = RemoteRegistry(
+            client=self.client,
+            image=image,
+            network_id=self.network_id,
+            keeper=self.keeper,
+            trustmarks=self.trustmarks,
+        )
+        reason = self.unreachable
+        if not reason:
+            try:
+                return await look_up(registry, always_read_watermark=True)
+            except ClientError as error:
+                reason = error.diagnostics()
+                self.unreachable = reason if isinstance(error, UnreachableError) else ""
+        return NoLookup(reason=reason, watermark=await registry.read_watermark())
 
 
-def _each_picture(given: Iterable[Path | bytes]) -> Iterator[tuple[str, bytes | ClientError]]:
+def _unreadable(name: str, error: ClientError) -> Detected:
+    return Detected(name=name, found=None, exit_code=ExitCode.USAGE, error=error.diagnostics())
+
+
+def _each_file(
+    given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None
+) -> Iterator[tuple[str, bytes | ClientError]]:
     """Yield name and bytes of each file, and of all images in a folder or archive."""
     from ...media.files.finder import each_image
     from .batch.source import BatchRejected
@@ -59,87 +118,8 @@ def _each_picture(given: Iterable[Path | bytes]) -> Iterator[tuple[str, bytes | 
         if isinstance(item, bytes):
             yield "image", item
             continue
-        for image in each_image([item], error=BatchRejected):
+        for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
             try:
                 yield image.name, image.read()
             except BatchRejected as error:
                 yield image.name, error
-
-
-class _Registry:
-    """A node, as long as it answers."""
-
-    def __init__(self, client: NodeApi, trusted: bytes | None, keeper: Keeper | None) -> None:
-        self._client = client
-        self._trusted = trusted
-        self._keeper = keeper
-        self.silence = ""
-        """Why it is not asked any more."""
-
-    async def hear_watermark(self, code: bytes | None, *, is_exact: bool, is_trustmark: bool) -> Heard:
-        """Return which registration it has for the code of a watermark."""
-        from ...media.marks.detection import hear_unknown_trustmark, hear_watermark
-
-        found: Sequence[Registration] = ()
-        if code is not None and not self.silence:
-            with suppress(ClientError):
-                found = await self._client.watermarked(code)
-        for item in found:
-            if item.batch is not None:
-                told = f"image {item.record} of batch {item.batch.hex()}, registered in block {item.height}"
-                return hear_watermark(code, told, is_exact=is_exact)
-        return hear_unknown_trustmark(code) if code and is_trustmark else hear_watermark(code)
-
-    async def hear(self, image: AuditedImage) -> tuple[Heard, Heard]:
-        """Return what it says of pixels and look."""
-        from ...consensus.audit.outcome import Result
-        from ...media.marks.detection import hear_no_registry, hear_registry
-        from .auditing.audit import audit_image
-
-        if self.silence:
-            return hear_no_registry(self.silence)
-        try:
-            audit = await audit_image(self._client, image, trusted=self._trusted, keeper=self._keeper)
-        except ClientError as error:
-            if isinstance(error, UnreachableError):
-                self.silence = error.diagnostics()
-            return hear_no_registry(error.diagnostics())
-        headline = audit.result.value if audit.judgement is None else audit.judgement.headline
-        return hear_registry(Result(audit.result.value), headline, is_alike=audit.likeness is not None)
-
-
-async def _detect(
-    name: str,
-    data: bytes | ClientError,
-    *,
-    roots: bytes,
-    trustmarks: TrustMarkReader | None,
-    registry: _Registry,
-) -> Detected:
-    from ...media.marks.detection import Finding, conclude
-    from ...media.marks.signals import hear_marks
-    from ...media.watermark import read
-    from .auditing.audited_image import read_image
-
-    try:
-        if isinstance(data, ClientError):
-            raise data
-        image = await in_thread(read_image, data, name)
-    except ClientError as error:
-        return Detected(name=name, found=None, exit_code=ExitCode.USAGE, error=error.diagnostics())
-    marks = await in_thread(hear_marks, data, roots=roots)
-    watermark = None if image.pixels is None else await in_thread(read, image.pixels)
-    pixels, look = await registry.hear(image)
-    named, is_trustmark = None if watermark is None else watermark.code, False
-    if watermark is None and image.pixels is not None and trustmarks is not None:
-        named, is_trustmark = await in_thread(trustmarks.read, image.pixels), True
-    hidden = await registry.hear_watermark(named, is_exact=pixels.sure is not None, is_trustmark=is_trustmark)
-    found = conclude((*marks, hidden, pixels, look))
-    code = {
-        Finding.MARKED: ExitCode.OK,
-        Finding.ALTERED: ExitCode.FAILED,
-        Finding.WITHDRAWN: ExitCode.WITHDRAWN,
-        Finding.UNVOUCHED: ExitCode.UNVOUCHED,
-        Finding.CANNOT_TELL: ExitCode.UNREACHABLE if registry.silence else ExitCode.UNVOUCHED,
-    }.get(found.finding, ExitCode.NOT_FOUND)
-    return Detected(name=name, found=found, exit_code=code)

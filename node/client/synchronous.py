@@ -15,6 +15,7 @@ from .compliance import SAMPLE_IMAGES
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.files.finder import LeftOut
     from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.audit import Audit
@@ -106,20 +107,31 @@ class NodeClient:
         yield from self._each(self._client.audit_many(images))
 
     def detect(
-        self, image: Path | bytes, *, roots: bytes = b"", trustmarks: TrustMarkReader | None = None
+        self,
+        image: Path | bytes,
+        *,
+        roots: bytes = b"",
+        tsa_roots: bytes = b"",
+        trustmarks: TrustMarkReader | None = None,
     ) -> Detected:
-        """Check whether one image is marked or registered as AI-generated; see `AsyncNodeClient.detect`."""
-        return self._run(self._client.detect(image, roots=roots, trustmarks=trustmarks))
+        """Check whether an image is marked or registered as AI-generated; see `AsyncNodeClient.detect`."""
+        return self._run(self._client.detect(image, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks))
 
     def detect_many(
         self,
         images: Path | Iterable[Path | bytes],
         *,
         roots: bytes = b"",
+        tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
+        on_left_out: Callable[[LeftOut], object] | None = None,
     ) -> Iterator[Detected]:
         """Check one image after another, and yield each answer; see `AsyncNodeClient.detect_many`."""
-        yield from self._each(self._client.detect_many(images, roots=roots, trustmarks=trustmarks))
+        yield from self._each(
+            self._client.detect_many(
+                images, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks, on_left_out=on_left_out
+            )
+        )
 
     def proof(self, image: Image | Audit) -> Proof:
         """Return the file that proves an audit's answer to others; see `AsyncNodeClient.proof`."""

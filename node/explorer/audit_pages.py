@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 from aiohttp import web
 
-from ..api.base.problems import bad_request
-from ..api.base.searching import search_of
-from ..api.handlers.context import context_of
-from .audit import audit, examine
+from ...media.verdict.results import Detection
+from ..api.base.problems import ApiProblem, bad_request
+from ..api.handlers.context import ApiContext, context_of
+from ..api.handlers.detection import Upload, check_upload
+from .audit import audit_view, data_url
 from .faces import is_held
 from .frame import show_page, uploaded_files
 from .proof_check import check_proof, is_proof
@@ -29,15 +32,28 @@ async def audit_image(request: web.Request) -> web.Response:
     if not image and not proof:
         raise bad_request("image", expected="a file", got="none; choose one and try again")
     context = context_of(request)
-    upload = await context.uploads.run(image, examine) if image else None
-    asked = search_of(context.node)
-    result = None if upload is None else await context.reader.view(lambda found: audit(found, upload, asked))
+    upload, found = await _check(context, image) if image else (None, None)
+    result = None
+    if upload is not None:
+        lookup = None if found is None else found.lookup
+        result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
     checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
     names = _shown(result, checked)
     held = await context.reader.run(
         lambda: {name for name in names if is_held(context.objects, bytes.fromhex(name))}
     )
-    return await show_page(request, "audit.html", result=result, proof=checked, held=held)
+    return await show_page(request, "audit.html", result=result, proof=checked, held=held, detection=found)
+
+
+async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:
+    """Return an upload and the verdict on it; None for a file that cannot be read, which the page explains."""
+    try:
+        checked = await check_upload(context, data, preview=data_url)
+    except ApiProblem as problem:
+        if problem.status != HTTPStatus.BAD_REQUEST:
+            raise
+        return await context.reader.run(partial(Upload.undecoded, data, str(problem))), None
+    return checked.upload, checked.detection
 
 
 def _shown(result: dict[str, Any] | None, proof: dict[str, Any] | None) -> list[str]:

@@ -23,10 +23,10 @@ async def test_each_layer_is_told_and_nothing_needs_an_account() -> None:
         with marker() as mark:
             marked = mark(make_picture(900).data)
         for data, finding, words in (
-            (told.pictures[0].data, "marked", "by its exact pixels"),
-            (altered(told.pictures[0]).data, "altered", "by its look"),
-            (marked, "marked", "the signature was not checked"),
-            (make_picture(901).data, "not-found", "does not say that a camera took it"),
+            (told.pictures[0].data, "marked", "who registered it on"),
+            (altered(told.pictures[0]).data, "altered", "This image resembles one that"),
+            (marked, "marked", "someone who calls themselves Example GmbH"),
+            (make_picture(901).data, "not-found", "does not prove that a camera took this image"),
         ):
             status, page = await ask(served, data)
             assert (status, re.findall('data-finding="([a-z-]+)"', page)) == (200, [finding])

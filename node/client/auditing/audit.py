@@ -1,6 +1,6 @@
 """An audit: what a node says about an image, judged here.
 
-Owns the search: exact hash first, then the look. The node is a source of evidence and of hints only: each claim's
+The steps of the search are in `media.verdict.lookup`. The node is a source of evidence and of hints only: each claim's
 evidence is checked in this process.
 """
 
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from ....consensus.audit.outcome import Result
 from ..base.threads import in_thread
 from .claims import CLAIMS_MAX, JudgedClaims, Ready, Unproven, genesis_of, judge_claims
-from .near_duplicates import LOOKS_ASKED, Likeness, find_likeness
+from .near_duplicates import LOOKS_ASKED, Likeness
 
 if TYPE_CHECKING:
     from ....consensus.audit.judgement import JudgedClaim, Judgement
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from ....consensus.audit.proofs import Subject, Verdict
     from ....consensus.audit.provenance import Story
     from ....consensus.records import Record
+    from ....media.verdict.lookup import Lookup
     from ..base.api import NodeApi
     from .audited_image import AuditedImage
     from .trust_store import Keeper
@@ -66,8 +67,11 @@ class Audit:
     claims: tuple[Claim, ...]
     """Of the image itself or, for an altered copy, of the registered image."""
     likeness: Likeness | None = None
+    """The registered image that the perceptual hash led to."""
     judgement: Judgement | None = None
     """Why the result is what it is."""
+    lookup: Lookup | None = None
+    """Of an image: its `match` is the registered image that perceptual hash or watermark led to, with the comparison."""
 
     @property
     def primary(self) -> Claim | None:
@@ -100,33 +104,22 @@ async def audit_image(
     keeper: Keeper | None = None,
     ready: Ready | None = None,
 ) -> Audit:
-    """Audit an image: by its hashes, then by its look. `ready` is as in `audit_hash`, for `image.digest`."""
-    from ....consensus.audit.proofs import Subject
+    """Audit an image: by its hashes, then by its watermark and its perceptual hash.
 
-    digest = image.digest
-    found = await judge_claims(client, digest, image.subject, trusted=trusted, keeper=keeper, ready=ready)
-    if image.is_lossy and not found.proofs:
-        by_file = Subject(file_hash=image.file_hash)
-        found = await judge_claims(client, image.file_hash, by_file, trusted=trusted, keeper=keeper)
-    likeness = None if found.proofs else await find_likeness(client, image)
-    image = image.without_pixels()
-    if likeness is not None:
-        about = Subject(
-            pixel_hash=likeness.pixel_hash, file_hash=likeness.file_hash if likeness.recomputed else None
-        )
-        alike = await judge_claims(
-            client,
-            likeness.pixel_hash,
-            about,
-            trusted=trusted,
-            keeper=keeper,
-            distance=likeness.distance,
-            change=likeness.change,
-            search=found.judgement.search,
-        )
-        if alike.proofs and alike.judgement.result is not Result.FAILED:
-            return _audit(alike, digest, image, trusted, likeness)
-    return _audit(found, digest, image, trusted)
+    `ready` is as in `audit_hash`, for `image.digest`.
+    """
+    from ....media.verdict.lookup import look_up
+    from .registry import RemoteRegistry
+
+    registry = RemoteRegistry(client=client, image=image, network_id=trusted, keeper=keeper, ready=ready)
+    lookup = await look_up(registry)
+    match = lookup.match
+    proofs = registry.proofs[None if match is None else match.pixel_hash]
+    found = _audit(
+        JudgedClaims(judgement=lookup.judgement, proofs=proofs), image.digest, image.without_pixels(), trusted
+    )
+    likeness = None if match is None or match.distance is None else registry.likeness
+    return replace(found, likeness=likeness, lookup=lookup)
 
 
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
@@ -196,13 +189,7 @@ def check_proof(
     return Claim(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
 
 
-def _audit(
-    found: JudgedClaims,
-    digest: bytes,
-    image: AuditedImage | None,
-    trusted: bytes | None,
-    likeness: Likeness | None = None,
-) -> Audit:
+def _audit(found: JudgedClaims, digest: bytes, image: AuditedImage | None, trusted: bytes | None) -> Audit:
     judgement = found.judgement
     return Audit(
         result=judgement.result,
@@ -213,6 +200,5 @@ def _audit(
             Claim(proof=proof, verdict=claim.verdict, story=claim.story, judged=claim)
             for proof, claim in zip(found.proofs, judgement.claims, strict=True)
         ),
-        likeness=likeness,
         judgement=judgement,
     )

@@ -1,67 +1,14 @@
-"""The image that is audited: its hashes, and its look whatever it was coded with.
-
-Owns the opening of one file in hand. An image that cannot be registered (a TIFF of floats, a raw file) has no
-pixel hash, but it may be an altered copy of one that is, so its look counts.
-"""
+"""Opening the image that is audited, with the client's errors for a file that cannot be read."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from ....media.verdict.audited_image import AuditedImage, examine_image, hash_image
 from ..base.errors import UsageError
 
-if TYPE_CHECKING:
-    from ....consensus.audit.proofs import Subject
-    from ....media.pixels.image import Pixels
-    from ....media.pixels.query_transforms import Reading
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class AuditedImage:
-    """What is known of a file in hand."""
-
-    path: str
-    """Or another name, of an image that came as bytes."""
-    file_hash: bytes
-    pixel_hash: bytes | None
-    """None for an image that cannot be registered."""
-    look: bytes
-    note: str | None
-    """Why it has no pixel hash."""
-    is_lossy: bool = False
-    """Whether another decoder may find other pixels, so that the file hash decides."""
-    pixels: Pixels | None = field(default=None, repr=False, compare=False)
-    """Held until the audit is over."""
-    shown: bytes | None = None
-    """Its look in viewers, where they may turn what is registered as it is stored."""
-
-    @property
-    def digest(self) -> bytes:
-        """The hash to look for first."""
-        return self.pixel_hash or self.file_hash
-
-    @property
-    def subject(self) -> Subject:
-        """What evidence has to be about."""
-        from ....consensus.audit.proofs import Subject
-
-        return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
-
-    def readings(self) -> tuple[Reading, ...]:
-        """Return its look, and its looks with common changes undone; none of them when it has no structure."""
-        from ....media.pixels.perceptual import is_telling
-        from ....media.pixels.query_transforms import Change, Reading, read_again
-
-        if self.pixels is not None:
-            return read_again(self.pixels, shown=self.shown)
-        return (Reading(change=Change.NONE, look=self.look),) if is_telling(self.look) else ()
-
-    def without_pixels(self) -> AuditedImage:
-        """Return what an answer needs, which takes little memory."""
-        return replace(self, pixels=None)
+__all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_small"]
 
 
 def open_image(path: Path) -> AuditedImage:
@@ -80,18 +27,12 @@ def read_image_file(path: Path) -> bytes:
 
 def read_image(data: bytes, name: str) -> AuditedImage:
     """Hash the bytes of an image file, which errors call `name`; UsageError as in `open_image`."""
-    from ....media.pixels.image import ImageRejected, decode_for_look, decode_image
-    from ....media.pixels.perceptual import perceptual_hash
+    from ....media.pixels.image import ImageRejected
 
-    note = None
     try:
-        pixels = decode_image(data)
+        return examine_image(data, name)
     except ImageRejected as error:
-        found = None if error.code in {"image-size", "image-damaged"} else decode_for_look(data)
-        if found is None:
-            raise UsageError(name, expected=error.expected, got=error.got) from error
-        pixels, note = found, error.got
-    return _hashed(data, name, pixels, look=perceptual_hash(pixels), note=note)
+        raise UsageError(name, expected=error.expected, got=error.got) from error
 
 
 def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageError]:
@@ -101,7 +42,7 @@ def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageE
     found: dict[int, AuditedImage | UsageError] = {}
     for position, pixels, look in read_together([data for _, data in files]):
         name, data = files[position]
-        found[position] = _hashed(data, name, pixels, look=look, note=None)
+        found[position] = hash_image(data, name, pixels, look=look, note=None)
     for position, (name, data) in enumerate(files):
         if position not in found:
             try:
@@ -109,19 +50,3 @@ def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageE
             except UsageError as error:
                 found[position] = error
     return [found[position] for position in range(len(files))]
-
-
-def _hashed(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
-    from ....media.pixels.image import file_hash, is_lossy, pixel_hash
-    from ....media.pixels.query_transforms import look_as_shown
-
-    return AuditedImage(
-        path=name,
-        file_hash=file_hash(data),
-        pixel_hash=None if note else pixel_hash(pixels),
-        look=look,
-        note=note,
-        is_lossy=note is None and is_lossy(data),
-        pixels=pixels,
-        shown=None if note else look_as_shown(data),
-    )

@@ -186,4 +186,4 @@ def _bytes_held(item: Item | ImageFile) -> int:
     """Return how much memory an image takes until it is judged."""
     if isinstance(item, ImageFile):
         return len(item.data)
-    return len(item.pixels.rgb) if isinstance(item, AuditedImage) and item.pixels else 0
+    return len(item.pixels.rgb) + len(item.data) if isinstance(item, AuditedImage) and item.pixels else 0

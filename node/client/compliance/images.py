@@ -37,7 +37,7 @@ class LookedAt:
     @property
     def is_marked(self) -> bool:
         """Tell whether a signed manifest that holds says that it is synthetic."""
-        from ....media.marks.detection import SYNTHETIC
+        from ....media.verdict.file_signals import SYNTHETIC
 
         told = self.manifest
         return (

@@ -1,10 +1,10 @@
-"""What the layers say together, and in which words."""
+"""The functions of commit a9bab1c that check a file and weigh its signals, under their old names."""
 
 import pytest
 from PIL.PngImagePlugin import PngInfo
 
 from facechain.consensus.audit.outcome import Result
-from facechain.media.marks.detection import (
+from facechain.consensus.detection import (
     Finding,
     Heard,
     Layer,
@@ -110,16 +110,16 @@ def test_the_first_finding_of_any_layer_counts() -> None:
     missing = hear_registry(Result.NOT_FOUND, "not registered", is_alike=False)
     assert found(*silent, *missing) == (
         Finding.NOT_FOUND,
-        "no mark was found: that does not say that a camera took it",
+        "No sign of AI generation was found, which does not prove that a camera took this image.",
     )
     assert found(*silent, *hear_no_registry("nobody answers"))[0] is Finding.CANNOT_TELL
     assert found(hear_field(saying(TRAINED)), *hear_no_registry("nobody answers")) == (
         Finding.MARKED,
-        "claimed synthetic, by its metadata field, which anybody can write",
+        "This image is AI-generated, according to its unsigned metadata, which anybody can write.",
     )
     assert found(hear_field(saying(CAMERA)), *missing)[0] is Finding.OTHERWISE
     verified = hear_registry(Result.VERIFIED, "registered", is_alike=False)
-    assert found(hear_field(saying(TRAINED)), *verified)[1].endswith("by its metadata field and exact pixels")
+    assert found(hear_field(saying(TRAINED)), *verified)[0] is Finding.MARKED
     withdrawn = hear_registry(Result.WITHDRAWN, "withdrawn", is_alike=False)
     assert found(hear_field(saying(TRAINED)), *withdrawn)[0] is Finding.WITHDRAWN
 
@@ -138,6 +138,6 @@ def test_programs_get_each_layer() -> None:
             "layer": Layer.FIELD.value,
             "result": "marked",
             "sure": "low",
-            "says": "it says made by a trained model (trainedAlgorithmicMedia); anybody can write that",
+            "says": "the source type trainedAlgorithmicMedia; anybody can write that",
         }
     ]

@@ -1,0 +1,247 @@
+"""What a look-up means for the three signals that need a registry: watermark, exact pixels and visual match."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.audit.outcome import Result, author_label, objections, result_of
+from ...consensus.audit.revocation import Cause
+from ..matching.comparison import Outcome
+from .results import Confidence, Finding, Signal, SignalResult
+from .wording import on_date, sentence
+
+if TYPE_CHECKING:
+    from ...consensus.audit.provenance import Story
+    from .lookup import Candidate, Lookup, Watermark
+
+_FINDINGS: Final = {
+    Result.VERIFIED: Finding.MARKED,
+    Result.ALTERED: Finding.ALTERED,
+    Result.WITHDRAWN: Finding.WITHDRAWN,
+    Result.DISPUTED: Finding.WITHDRAWN,
+    Result.UNVOUCHED: Finding.UNVOUCHED,
+    Result.NOT_FOUND: Finding.NOT_FOUND,
+    Result.CANNOT_TELL: Finding.CANNOT_TELL,
+    Result.FAILED: Finding.CANNOT_TELL,
+}
+_OF_THE_SEARCH: Final = frozenset({Cause.SEARCH_INCOMPLETE, Cause.OTHER_WATERMARK, Cause.UNVOUCHED})
+_NO_ANCHOR: Final = "; you have no trust anchor for that registry"
+
+
+def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
+    """Return the results of the exact pixels and of the visual match."""
+    judgement, match, provenance = lookup.judgement, lookup.match, lookup.provenance
+    pixels, visual = registry_results(judgement.result, judgement.headline, is_alike=match is not None)
+    if provenance is None:
+        why = judgement.reasons[0].text if pixels.finding is Finding.CANNOT_TELL else ""
+        headline = (
+            sentence(f"No mark was found, but the registry's answer is not conclusive: {why}") if why else ""
+        )
+        if not lookup.visual.is_complete:
+            visual = replace(visual, text="none among the images that were searched, which were not all")
+        return replace(pixels, headline=headline), visual
+    if match is None:
+        headline = _describe_exact(lookup, provenance)
+        return replace(pixels, headline=headline, note=headline), visual
+    visual = _about_match(visual, lookup, match, provenance)
+    if match.distance is None:
+        is_other = lookup.visual.best is not None
+        text = (
+            "another registered image is similar too" if is_other else "none; only the watermark leads to one"
+        )
+        visual = SignalResult(layer=Signal.LOOK, finding=Finding.NOT_FOUND, text=text)
+    return pixels, visual
+
+
+def check_watermark(lookup: Lookup) -> SignalResult:
+    """Return the result of the watermark, which counts only for the image that it names."""
+    watermark, named, match, provenance = lookup.watermark, lookup.named, lookup.match, lookup.provenance
+    if watermark is None or named is None:
+        return unregistered_watermark(watermark)
+    if provenance is None or provenance.record.pixel_hash != named.pixel_hash:
+        return _of_another_image(named, is_alone=provenance is None)
+    place = f"image {provenance.record_index} of batch {provenance.batch.hex()}, registered in block {provenance.height}"
+    found = watermark_result(watermark.code, place, is_exact=match is None)
+    if _FINDINGS[lookup.judgement.result] is Finding.WITHDRAWN:
+        found = replace(found, finding=Finding.WITHDRAWN)
+    if against := objections(() if lookup.judgement.primary is None else lookup.judgement.primary.reasons):
+        found = replace(found, text=f"{found.text}; {against}")
+    if match is None:
+        return replace(found, headline=_describe_exact(lookup, provenance))
+    return _about_match(found, lookup, match, provenance)
+
+
+def unregistered_watermark(watermark: Watermark | None) -> SignalResult:
+    """Return the result for no watermark, or for one that leads to no registration."""
+    if watermark is not None and watermark.is_trustmark:
+        return unknown_trustmark(watermark.code)
+    return watermark_result(None if watermark is None else watermark.code)
+
+
+def watermark_result(code: bytes | None, registration: str = "", *, is_exact: bool = False) -> SignalResult:
+    """Return the result for a watermark and the registration that it names; `is_exact`: that has these very pixels."""
+    if code is None:
+        text = "none found; small images have none, and heavy edits remove it"
+        return SignalResult(layer=Signal.WATERMARK, finding=Finding.NOT_FOUND, text=text)
+    if registration:
+        finding = Finding.MARKED if is_exact else Finding.ALTERED
+        text = f"found; it names {registration}"
+        return SignalResult(layer=Signal.WATERMARK, finding=finding, text=text, sure=Confidence.MEDIUM)
+    found = "carries facechain's watermark for AI-generated images, but no registration of it is known here"
+    return SignalResult(
+        layer=Signal.WATERMARK,
+        finding=Finding.MARKED,
+        text=f"found ({code.hex()}), but no registration of it is known here; anybody can add one",
+        sure=Confidence.LOW,
+        headline=f"This image {found}, and anybody can add such a watermark.",
+        note=f"It {found}.",
+    )
+
+
+def unknown_trustmark(code: bytes) -> SignalResult:
+    """Return the result for a TrustMark that leads to no registration. It shows nothing, since cameras add them too."""
+    text = (
+        f"a TrustMark ({code.hex()}) that names no registration known here; photographs have such marks, too"
+    )
+    return SignalResult(layer=Signal.WATERMARK, finding=Finding.NOT_FOUND, text=text)
+
+
+def registry_results(result: Result, headline: str, *, is_alike: bool) -> tuple[SignalResult, SignalResult]:
+    """Return an audit's result as those of exact pixels and visual match; `is_alike`: it is about the latter."""
+    finding = _FINDINGS[result]
+    if is_alike:
+        finding = Finding.ALTERED if finding is Finding.CANNOT_TELL else finding
+        return (
+            SignalResult(
+                layer=Signal.PIXELS, finding=Finding.NOT_FOUND, text="these pixels are not registered"
+            ),
+            SignalResult(layer=Signal.LOOK, finding=finding, text=headline, sure=Confidence.MEDIUM),
+        )
+    if result in {Result.NOT_FOUND, Result.CANNOT_TELL}:
+        return (
+            SignalResult(layer=Signal.PIXELS, finding=finding, text=headline),
+            SignalResult(layer=Signal.LOOK, finding=finding, text="no registered image matches it"),
+        )
+    sure = {Finding.UNVOUCHED: Confidence.LOW, Finding.CANNOT_TELL: None}.get(finding, Confidence.HIGH)
+    text = "not searched, since the pixels are registered"
+    return (
+        SignalResult(layer=Signal.PIXELS, finding=finding, text=headline, sure=sure),
+        SignalResult(layer=Signal.LOOK, finding=Finding.NOT_FOUND, text=text),
+    )
+
+
+def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
+    """Return the results of exact pixels and visual match when no registry was asked."""
+    headline = "No mark was found in the file, but the image could not be looked up in a registry."
+    text = f"not looked up: {why}"
+    return (
+        SignalResult(layer=Signal.PIXELS, finding=Finding.CANNOT_TELL, text=text, headline=headline),
+        SignalResult(layer=Signal.LOOK, finding=Finding.CANNOT_TELL, text="not looked up either"),
+    )
+
+
+def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
+    """Return the result for a watermark that names another image than the one that the answer is about."""
+    carries = "carries the watermark of another image"
+    if named.outcome is Outcome.DIFFERENT:
+        carries += ", which it does not match"
+    return SignalResult(
+        layer=Signal.WATERMARK,
+        finding=Finding.NOT_FOUND,
+        text=f"it {carries} (pixel hash {named.pixel_hash.hex()}); a watermark can be copied",
+        headline=f"This image is not registered; it {carries}." if is_alone else "",
+        note=f"It {carries}.",
+    )
+
+
+def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenance: Story) -> SignalResult:
+    """Complete the result of a signal that led to the match."""
+    if (
+        not (match.is_confirmed or lookup.visual.is_complete)
+        and lookup.judgement.result is Result.CANNOT_TELL
+    ):
+        found = replace(found, finding=Finding.CANNOT_TELL, sure=None)
+    resembles = f"resembles one that {_author(provenance)} registered{on_date(provenance.block_time_ms)}"
+    headline = _describe_copy(lookup, match, provenance) if match.is_confirmed else ""
+    if not headline:
+        headline = f"This image {resembles}{_doubt(lookup, match)}{_objections_to_other(lookup)}"
+    return replace(
+        found,
+        headline=sentence(headline),
+        note=sentence(f"This image {resembles}{_objections_to_other(lookup)}"),
+        confirmed=match.is_confirmed,
+    )
+
+
+def _describe_exact(lookup: Lookup, provenance: Story) -> str:
+    if not _is_valid(lookup):
+        return sentence(f"This image {_was_registered(lookup, provenance)}")
+    reproduced = ", and an auditor has reproduced it" if provenance.attestations else ""
+    return sentence(
+        f"This image is AI-generated, {_according_to(provenance, 'it')}{reproduced}{_caveats(lookup)}"
+    )
+
+
+def _describe_copy(lookup: Lookup, match: Candidate, provenance: Story) -> str:
+    copy = "a copy" if match.outcome is Outcome.SAME else "an edited copy"
+    if not _is_valid(lookup):
+        return f"This is {copy} of an image that {_was_registered(lookup, provenance)}"
+    return f"This is {copy} of an AI-generated image, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
+
+
+def _doubt(lookup: Lookup, match: Candidate) -> str:
+    """Return why a match is not confirmed."""
+    if match.comparison is None:
+        doubt = " and carries its watermark" if match.has_watermark else ""
+        doubt += ", but that image is not available for comparison"
+    else:
+        count = len(match.comparison.regions)
+        doubt = (
+            f", but it differs in {count} {'region' if count == 1 else 'regions'} and may be another image"
+        )
+    return doubt if lookup.visual.is_complete else f"{doubt}, and not all registered images were searched"
+
+
+def _according_to(provenance: Story, what: str) -> str:
+    when = on_date(provenance.block_time_ms)
+    return f"according to {_author(provenance)}, who registered {what}{when}{_model(provenance)}"
+
+
+def _was_registered(lookup: Lookup, provenance: Story) -> str:
+    by = f"by {_author(provenance)}{on_date(provenance.block_time_ms)}{_model(provenance)}"
+    return f"was registered as AI-generated {by}, but {_objections(lookup)}{_anchor(lookup)}"
+
+
+def _objections_to_other(lookup: Lookup) -> str:
+    """Return what speaks against an image that this one only resembles."""
+    if _is_valid(lookup):
+        return _caveats(lookup)
+    return f"; that one was registered as AI-generated, but {_objections(lookup)}{_anchor(lookup)}"
+
+
+def _caveats(lookup: Lookup) -> str:
+    against = _objections(lookup)
+    return (f"; {against}" if against else "") + _anchor(lookup)
+
+
+def _objections(lookup: Lookup) -> str:
+    """Return the objections to the registration, without those to the search."""
+    return objections([reason for reason in lookup.judgement.reasons if reason.cause not in _OF_THE_SEARCH])
+
+
+def _is_valid(lookup: Lookup) -> bool:
+    primary = lookup.judgement.primary
+    return primary is not None and result_of(primary.reasons) is Result.VERIFIED
+
+
+def _anchor(lookup: Lookup) -> str:
+    return _NO_ANCHOR if lookup.judgement.result is Result.UNVOUCHED else ""
+
+
+def _author(provenance: Story) -> str:
+    return author_label(provenance.author, provenance.author_name)
+
+
+def _model(provenance: Story) -> str:
+    return " (no model named)" if provenance.model is None else f" (model: {provenance.model.stage.name})"

@@ -1,0 +1,152 @@
+"""The verdict: which signal decides when they disagree. ``docs/detect.md`` has the same table in words."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Final
+
+from ...consensus.audit.revocation import Cause
+from ..marks.facts import FileFacts, Presence
+from ..matching.chance import describe_false_match_chance
+from .file_signals import check_manifest, check_metadata
+from .registry_signals import check_registry, check_watermark, registry_skipped, unregistered_watermark
+from .results import Confidence, Detection, Finding, RegisteredImage, Signal, SignalResult
+from .wording import sentence
+
+if TYPE_CHECKING:
+    from ..pixels.image import ImageRejected
+    from .audited_image import AuditedImage
+    from .lookup import Lookup, Watermark
+
+RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
+    (Finding.WITHDRAWN, lambda signal: signal.layer is Signal.PIXELS),
+    (Finding.MARKED, lambda signal: signal.layer is Signal.PIXELS),
+    (Finding.OTHERWISE, lambda signal: signal.is_camera and signal.sure is Confidence.HIGH),
+    (Finding.WITHDRAWN, lambda signal: signal.confirmed is not False),
+    (Finding.MARKED, lambda signal: signal.sure is not Confidence.LOW),
+    (Finding.WITHDRAWN, lambda _: True),
+    (Finding.ALTERED, lambda signal: signal.confirmed is True),
+    (Finding.ALTERED, lambda _: True),
+    (Finding.UNVOUCHED, lambda signal: signal.layer is Signal.LOOK),
+    (Finding.MARKED, lambda _: True),
+    (Finding.UNVOUCHED, lambda _: True),
+    (Finding.OTHERWISE, lambda _: True),
+    (Finding.CANNOT_TELL, lambda _: True),
+    (Finding.NOT_FOUND, lambda _: True),
+)
+"""The first row that any signal meets, by its finding and the condition, decides."""
+
+HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
+    {
+        Finding.WITHDRAWN: "This image was registered as AI-generated, but that was withdrawn or is disputed.",
+        Finding.MARKED: "This image is claimed to be AI-generated.",
+        Finding.ALTERED: "This image resembles one that is claimed to be AI-generated.",
+        Finding.UNVOUCHED: "This image is registered as AI-generated, but you have no trust anchor for that registry.",
+        Finding.OTHERWISE: "No sign of AI generation was found, and the file states another origin.",
+        Finding.CANNOT_TELL: "No sign of AI generation was found, but not everything could be checked.",
+        Finding.NOT_FOUND: "No sign of AI generation was found, which does not prove that a camera took this image.",
+    }
+)
+"""For a signal that brings no headline of its own."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoLookup:
+    """Why an image was not looked up in a registry."""
+
+    reason: str
+    watermark: Watermark | None = None
+    is_decoded: bool = True
+    """False for an image beyond the limits, of which only the metadata was read."""
+
+
+def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Iterable[str] = ()) -> Detection:
+    """Weigh what a file says about itself against what a registry knows of it.
+
+    `not_checked` are sentences on what the caller left out; those that follow from the other arguments are added.
+    """
+    own = (check_manifest(file.manifest), check_metadata(file))
+    omitted = (*_omitted_in_file(file), *not_checked, *_omitted_in_registry(lookup))
+    if isinstance(lookup, NoLookup):
+        watermark = unregistered_watermark(lookup.watermark)
+        if not lookup.is_decoded:
+            watermark = replace(watermark, finding=Finding.CANNOT_TELL, text=f"not read: {lookup.reason}")
+        found = conclude((*own, watermark, *registry_skipped(lookup.reason)))
+        return replace(found, file=file, not_checked=omitted)
+    found = conclude((*own, check_watermark(lookup), *check_registry(lookup)))
+    primary, notes = lookup.judgement.primary, found.notes
+    if lookup.match is not None and not lookup.match.is_confirmed and lookup.match.distance is not None:
+        notes += (describe_false_match_chance(lookup.visual.images),)
+    registration = None
+    if primary is not None and primary.story is not None:
+        registration = RegisteredImage.of(primary.story, primary.result)
+    return replace(
+        found, notes=notes, not_checked=omitted, registration=registration, file=file, lookup=lookup
+    )
+
+
+def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection | None:
+    """Return the verdict on an image that is too large to decode; None if it is no image, or its metadata says nothing."""
+    if rejected.code != "image-size":
+        return None
+    found = make_verdict(file, NoLookup(reason=rejected.diagnostics(), is_decoded=False))
+    return None if found.finding is Finding.CANNOT_TELL else found
+
+
+def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_trustmarks: bool) -> list[str]:
+    """Return which watermarks were not looked for, as sentences for `make_verdict`."""
+    if not image.may_have_watermark:
+        return ["The image is too small to carry a watermark."]
+    if found is not None:
+        return []
+    others = "such as SynthID" if reads_trustmarks else "such as TrustMark and SynthID"
+    return [f"Other makers' watermarks, {others}, were not looked for."]
+
+
+def conclude(layers: Iterable[SignalResult]) -> Detection:
+    """Apply `RULES` to the results of the signals, of which there is at least one."""
+    signals = tuple(layers)
+    meeting = (
+        [item for item in signals if item.finding is wanted and meets(item)] for wanted, meets in RULES
+    )
+    deciding = min(next(filter(None, meeting)), key=lambda item: not item.headline)
+    finding = deciding.finding
+    confidences = {item.sure for item in signals if item.finding is finding}
+    others = (item for item in signals if item is not deciding)
+    notes = (item.note for item in others if item.finding is not finding or item.sure is None)
+    return Detection(
+        finding=finding,
+        sure=next((level for level in Confidence if level in confidences), None),
+        headline=deciding.headline or HEADLINES[finding],
+        layers=signals,
+        confirmed=deciding.confirmed,
+        notes=tuple(dict.fromkeys(note for note in notes if note and not _repeats(note, deciding))),
+    )
+
+
+def _repeats(note: str, deciding: SignalResult) -> bool:
+    return note in {deciding.note, deciding.headline}
+
+
+def _omitted_in_file(file: FileFacts) -> Iterator[str]:
+    manifest = file.manifest
+    if manifest.presence is Presence.ELSEWHERE:
+        yield "The file names a manifest at another address, which was not fetched."
+    elif manifest.presence is Presence.DAMAGED:
+        yield sentence(f"The file's manifest could not be read: {manifest.reason or 'it is damaged'}")
+    elif manifest.presence is Presence.PRESENT and not manifest.is_checked:
+        yield "The manifest's signature was not checked, so the image may have been changed since it was signed."
+
+
+def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:
+    if isinstance(lookup, NoLookup):
+        what = "The registry was" if lookup.is_decoded else "Watermark and registry were"
+        yield sentence(f"{what} not checked: {lookup.reason}")
+        return
+    if lookup.match is not None and lookup.match.comparison is None:
+        yield "The image was not compared with the registered one, because the node does not hold that file."
+    for reason in lookup.judgement.reasons:
+        if reason.cause is Cause.SEARCH_INCOMPLETE:
+            yield sentence(f"A registration may have been missed: {reason.text}")

@@ -1,0 +1,34 @@
+"""The building blocks of the JSON schemas in the OpenAPI document."""
+
+from __future__ import annotations
+
+from typing import Any, Final, TypeAlias
+
+Schema: TypeAlias = dict[str, Any]
+
+HEX: Final[Schema] = {"type": "string", "pattern": "^[0-9a-f]{64}$"}
+TEXT: Final[Schema] = {"type": "string"}
+NUMBER: Final[Schema] = {"type": "integer", "minimum": 0}
+REAL: Final[Schema] = {"type": "number"}
+FLAG: Final[Schema] = {"type": "boolean"}
+
+
+def record(*unsure: str, **members: Schema) -> Schema:
+    """Return the schema of an object; the `unsure` members are not always there."""
+    required = [name for name in members if name not in unsure]
+    return {"type": "object", "properties": members, "required": required}
+
+
+def some(item: Schema) -> Schema:
+    """Return the schema of a list."""
+    return {"type": "array", "items": item}
+
+
+def maybe(schema: Schema) -> Schema:
+    """Return the schema of what may be null."""
+    return {"anyOf": [schema, {"type": "null"}]}
+
+
+def named(name: str) -> Schema:
+    """Return a reference to one of `COMPONENTS`."""
+    return {"$ref": f"#/components/schemas/{name}"}

@@ -1,0 +1,191 @@
+"""The verdict on an uploaded image, for `POST /v1/detect` and for the pages. The node trusts its own chain."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final, Self
+
+from aiohttp import web
+
+from ....consensus.audit.judgement import Judgement
+from ....consensus.audit.proofs import Subject
+from ....consensus.audit.search import Search
+from ....media.marks.facts.reader import read_facts
+from ....media.matching.comparison import Comparison
+from ....media.pixels.image import ImageRejected, Pixels, file_hash
+from ....media.pixels.query_transforms import Reading
+from ....media.verdict.audited_image import AuditedImage, examine_image
+from ....media.verdict.lookup import Candidate, VisualSearch, Watermark, look_up
+from ....media.verdict.results import Detection
+from ....media.verdict.rules import make_verdict, omitted_watermarks, verdict_by_metadata
+from ...proofs.judgement import judge_places
+from ..base.limits import CLAIMS_MAX
+from ..base.parameters import read_body
+from ..base.problems import bad_request
+from ..base.searching import judge_missing, search_in, search_of
+from ..base.snapshot import Snapshot
+from ..views.watermarks import watermark_view
+from .context import ApiContext, context_of
+from .near_duplicates import compare_registered, search_near_duplicates
+
+DROPPED: Final = "it dropped the records of that block"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Upload:
+    """What a page shows of an uploaded file."""
+
+    file_hash: bytes
+    pixel_hash: bytes | None
+    """None when the file cannot be registered as it is."""
+    look: bytes | None
+    """Its perceptual hash; None when it was not decoded."""
+    readings: tuple[Reading, ...] = ()
+    """Its query transforms."""
+    width: int = 0
+    height: int = 0
+    rejected: str = ""
+    """Why the file has no pixel hash."""
+    preview: str = ""
+    """A small copy as a data URL."""
+
+    @classmethod
+    def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
+        """Describe a decoded image. This blocks."""
+        pixels = image.pixels
+        return cls(
+            file_hash=image.file_hash,
+            pixel_hash=image.pixel_hash,
+            look=image.look,
+            width=0 if pixels is None else pixels.width,
+            height=0 if pixels is None else pixels.height,
+            rejected=image.note or "",
+            preview="" if pixels is None or preview is None else preview(pixels),
+        )
+
+    @classmethod
+    def undecoded(cls, data: bytes, why: str) -> Self:
+        """Describe a file that was not decoded."""
+        return cls(file_hash=file_hash(data), pixel_hash=None, look=None, rejected=why)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Checked:
+    """An upload and the verdict on it."""
+
+    upload: Upload
+    detection: Detection
+
+
+async def post_detect(request: web.Request) -> web.Response:
+    """Answer whether the image in the body is marked or registered as AI-generated."""
+    context = context_of(request)
+    data = await read_body(request, context.config.read_body_seconds)
+    return web.json_response((await check_upload(context, data)).detection.as_json())
+
+
+async def check_upload(
+    context: ApiContext, data: bytes, *, preview: Callable[[Pixels], str] | None = None
+) -> Checked:
+    """Check an image against this node's chain; `preview` makes `Upload.preview`.
+
+    Raises:
+        ApiProblem: 400 for a file that cannot be read, 503 when too many others wait.
+    """
+    work = context.uploads.work
+    async with context.uploads.turn(data):
+        file = await work(lambda: read_facts(data, trust=context.config.trust_lists))
+        try:
+            image = await work(lambda: examine_image(data, "image"))
+        except ImageRejected as error:
+            found = verdict_by_metadata(file, error)
+            if found is None:
+                raise bad_request("image", expected=error.expected, got=error.got) from error
+            upload = await work(partial(Upload.undecoded, data, error.diagnostics()))
+            return Checked(upload=upload, detection=found)
+        upload = await work(lambda: Upload.of(image, preview))
+        lookup = await look_up(_OwnRegistry(context, image), always_read_watermark=True)
+    omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=False)
+    return Checked(upload=upload, detection=make_verdict(file, lookup, not_checked=omitted))
+
+
+def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> Judgement:
+    """Judge the registrations of a pixel hash, or else those of a file hash."""
+    chain, search = snapshot.chain, search_in(snapshot, asked)
+    places = (
+        () if subject.pixel_hash is None else chain.claims_of_pixels(subject.pixel_hash, limit=CLAIMS_MAX)
+    )
+    if not places and subject.file_hash is not None:
+        places = chain.claims_of_file(subject.file_hash, limit=CLAIMS_MAX)
+        # Another decoder may have made other pixels of these very bytes.
+        subject = Subject(file_hash=subject.file_hash)
+    if not places:
+        return judge_missing(snapshot, search)
+    unproven = None if search is None else replace(search, unproven=DROPPED)
+    return judge_places(chain, places, subject, search=unproven)[0]
+
+
+@dataclass(frozen=True, slots=True)
+class _OwnRegistry:
+    """The node's `media.verdict.lookup.Registry`, for one image. Use it during that image's turn."""
+
+    context: ApiContext
+    image: AuditedImage
+    network_id: None = None
+
+    async def judge_exact(self) -> Judgement:
+        return await self._judge(self.image.subject)
+
+    async def judge_original(self, candidate: Candidate) -> Judgement:
+        return await self._judge(Subject(pixel_hash=candidate.pixel_hash, file_hash=candidate.file_hash))
+
+    async def read_watermark(self) -> Watermark | None:
+        return await self.context.uploads.work(self.image.read_watermark)
+
+    async def named_by(self, code: bytes) -> list[Candidate]:
+        named = await self.context.reader.view(lambda snapshot: watermark_view(snapshot, code))
+        return [
+            Candidate(
+                pixel_hash=bytes.fromhex(item["pixel_hash"]), file_hash=bytes.fromhex(item["file_hash"])
+            )
+            for item in named["claims"]
+            if not item["pruned"]
+        ]
+
+    async def search_visually(self) -> VisualSearch:
+        if self.image.pixels is None:
+            return VisualSearch()
+        readings = await self.context.uploads.work(self.image.readings)
+        found = await search_near_duplicates(self.context, self.image.pixels, readings)
+        if (near := found.best) is None:
+            return VisualSearch(images=found.scanned)
+        best = Candidate(
+            pixel_hash=near.pixel_hash,
+            file_hash=near.file_hash,
+            comparison=near.comparison,
+            distance=near.distance,
+            threshold=near.threshold,
+            change=near.change,
+        )
+        return VisualSearch(best=best, images=found.scanned)
+
+    async def compare(self, candidate: Candidate) -> Comparison | None:
+        if self.image.pixels is None:
+            return None
+        return await compare_registered(
+            self.context, self.image.pixels, file_hash=candidate.file_hash, pixel_hash=candidate.pixel_hash
+        )
+
+    async def has_manifest_of(self, candidate: Candidate) -> bool:
+        objects, digest = self.context.objects, candidate.file_hash
+        if objects is None:
+            return False
+        return await self.context.uploads.work(
+            lambda: self.image.has_manifest_of(objects.get(digest), digest)
+        )
+
+    async def _judge(self, subject: Subject) -> Judgement:
+        asked = search_of(self.context.node)
+        return await self.context.reader.view(lambda snapshot: judge_hashes(snapshot, subject, asked))

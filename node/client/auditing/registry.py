@@ -1,0 +1,109 @@
+"""A node's chain as an auditor sees it: the node supplies evidence and candidates, and everything is checked here."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from ....consensus.audit.proofs import Subject
+from ....media.verdict.lookup import Candidate, VisualSearch, Watermark
+from ..base.errors import NotFoundError
+from ..base.threads import in_thread
+from .claims import JudgedClaims, judge_claims
+from .near_duplicates import Likeness, compare_registered, search_near_duplicates
+
+if TYPE_CHECKING:
+    from ....consensus.audit.judgement import Judgement
+    from ....media.marks.trustmark_reader import TrustMarkReader
+    from ....media.matching.comparison import Comparison
+    from ....media.verdict.audited_image import AuditedImage
+    from ..base.api import NodeApi
+    from .claims import Ready
+    from .trust_store import Keeper
+
+
+@dataclass(slots=True, kw_only=True)
+class RemoteRegistry:
+    """The client's `media.verdict.lookup.Registry`, for one image."""
+
+    client: NodeApi
+    image: AuditedImage
+    network_id: bytes | None
+    keeper: Keeper | None = None
+    ready: Ready | None = None
+    """Evidence for `image.digest` that was fetched already."""
+    trustmarks: TrustMarkReader | None = None
+    proofs: dict[bytes | None, tuple[bytes, ...]] = field(default_factory=dict)
+    """The proof files that were judged, by the candidate's pixel hash; those of the image itself under None."""
+    likeness: Likeness | None = None
+    """What the visual search found."""
+
+    async def judge_exact(self) -> Judgement:
+        """Judge the registrations of the pixels, or for a lossy format those of the file."""
+        image = self.image
+        found = await self._judge(image.digest, image.subject, self.ready)
+        if image.is_lossy and not found.proofs:
+            found = await self._judge(image.file_hash, Subject(file_hash=image.file_hash))
+        self.proofs[None] = found.proofs
+        return found.judgement
+
+    async def judge_original(self, candidate: Candidate) -> Judgement:
+        """Judge the registrations of a candidate."""
+        file_hash = None if candidate.comparison is None else candidate.file_hash
+        found = await self._judge(
+            candidate.pixel_hash, Subject(pixel_hash=candidate.pixel_hash, file_hash=file_hash)
+        )
+        self.proofs[candidate.pixel_hash] = found.proofs
+        return found.judgement
+
+    async def read_watermark(self) -> Watermark | None:
+        """Return the image's watermark."""
+        return await in_thread(self.image.read_watermark, self.trustmarks)
+
+    async def named_by(self, code: bytes) -> list[Candidate]:
+        """Return the images that the node has under a watermark."""
+        try:
+            found = await self.client.watermarked(code)
+        except NotFoundError:  # a node of release 0.1.0 has no such route
+            return []
+        return [
+            Candidate(pixel_hash=item.pixel_hash, file_hash=item.file_hash)
+            for item in found
+            if item.pixel_hash is not None and item.file_hash is not None
+        ]
+
+    async def search_visually(self) -> VisualSearch:
+        """Ask the node for near perceptual hashes, and compare those images here."""
+        found = await search_near_duplicates(self.client, self.image)
+        self.likeness = found.best
+        if (near := found.best) is None:
+            return VisualSearch(images=found.scanned, is_complete=found.is_complete)
+        best = Candidate(
+            pixel_hash=near.pixel_hash,
+            file_hash=near.file_hash,
+            comparison=near.comparison,
+            distance=near.distance,
+            threshold=near.threshold,
+            change=near.change,
+        )
+        return VisualSearch(best=best, images=found.scanned, is_complete=found.is_complete)
+
+    async def compare(self, candidate: Candidate) -> Comparison | None:
+        """Fetch a candidate's file and compare the image with it."""
+        if self.image.pixels is None:
+            return None
+        return await compare_registered(
+            self.client, self.image.pixels, file_hash=candidate.file_hash, pixel_hash=candidate.pixel_hash
+        )
+
+    async def has_manifest_of(self, candidate: Candidate) -> bool:
+        """Tell whether the image carries the manifest of a candidate's file."""
+        if not await in_thread(lambda: self.image.manifests):
+            return False
+        reference = await self.client.image_object(candidate.file_hash)
+        return await in_thread(self.image.has_manifest_of, reference, candidate.file_hash)
+
+    async def _judge(self, digest: bytes, subject: Subject, ready: Ready | None = None) -> JudgedClaims:
+        return await judge_claims(
+            self.client, digest, subject, trusted=self.network_id, keeper=self.keeper, ready=ready
+        )
