@@ -101,7 +101,7 @@ def test_altered_copies_are_recognised_and_strangers_are_not(
     assert page.startswith(
         f"ALTERED: altered copy of registered image {original.pixel_hash.hex()}, distance "
     )
-    assert "the measured false-match rate is 0 of" in page
+    assert "the perceptual hash alone matches an unrelated face in about" in page
     (tmp_path / "stranger.png").write_bytes(make_picture(99).data)
     assert audit(capsys, tmp_path / "stranger.png", code=1)["result"] == "not-found"
     assert audit(capsys, "ab" * 32, code=1)["result"] == "not-found"
