@@ -1,7 +1,7 @@
 """The C2PA manifests in an image file, found and read without C2PA's library.
 
 Owns where they lie in each format, and the little that every submitted file is asked: the name of the newest manifest, its
-source types, its soft bindings and our registration. It checks no signature, so anybody may have written what is read here.
+source types and its soft bindings. It checks no signature, so anybody may have written what is read here.
 
 Source: C2PA technical specification 2.2, sections "Embedding manifests into various file formats" and "JUMBF".
 """
@@ -12,7 +12,7 @@ import base64
 import binascii
 import json
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -75,8 +75,6 @@ class Manifest:
     """How the picture came about: addresses of IPTC's Digital Source Types."""
     bindings: tuple[tuple[str, bytes], ...] = ()
     """Algorithm and value of each soft binding."""
-    registration: Mapping[str, str] = field(default_factory=dict, hash=False)
-    """Our own assertion, `REGISTRATION`; empty without one."""
 
     @property
     def image_codes(self) -> tuple[bytes, ...]:
@@ -107,14 +105,13 @@ def read_manifest(store: bytes) -> Manifest:
         DecodeError: it is damaged.
     """
     newest, _ = _inflate(_manifests(store)[-1], INFLATED_BYTES_MAX)
-    said = list(read_assertions(newest, (ACTIONS, SOFT_BINDING, REGISTRATION)))
+    said = list(read_assertions(newest, (ACTIONS, SOFT_BINDING)))
     sources = (
         action.get("digitalSourceType")
         for label, item in said
         if label.startswith(ACTIONS)
         for action in maps_in(item, "actions")
     )
-    registration = next((item for label, item in said if label.startswith(REGISTRATION)), {})
     return Manifest(
         id=jumbf.label_of(newest),
         sources=tuple(dict.fromkeys(source for source in sources if isinstance(source, str))),
@@ -125,7 +122,6 @@ def read_manifest(store: bytes) -> Manifest:
             for block in maps_in(item, "blocks")
             if not block.get("scope")  # a scope names a part of the image
         ),
-        registration={name: text for name, text in registration.items() if isinstance(text, str)},
     )
 
 
