@@ -2,8 +2,8 @@
 
 Owns the link between a picture that must be finished before it is registered, and a record that has the hash of the
 finished picture. What both know beforehand is the seed of the batch, to which its header commits, and the number of the
-picture, which the record has as its generator index. A generator has them; for other pictures, a file beside them keeps
-them until they are submitted. It needs no pixels, so nodes import it without numpy.
+picture, which the record has as its generator index. A generator has them; for other images, `mark` chooses them,
+and a sidecar file keeps count. It needs no pixels, so nodes import it without numpy.
 
 Source: ``docs/protocol.md``, section "Watermarks".
 """
@@ -50,10 +50,13 @@ class Numbering:
 
     def including(self, names: Iterable[str]) -> Self:
         """Return the same with numbers for further pictures; those that have one keep it."""
+        return self.renumbering(name for name in names if name not in self.numbers)
+
+    def renumbering(self, names: Iterable[str]) -> Self:
+        """Return the same with numbers that were never given for these images, even if their names had one."""
         following = max(self.numbers.values(), default=-1) + 1
-        new = [name for name in dict.fromkeys(names) if name not in self.numbers]
-        numbers = {**self.numbers, **{name: number for number, name in enumerate(new, following)}}
-        return type(self)(seed=self.seed, numbers=numbers)
+        fresh = {name: number for number, name in enumerate(dict.fromkeys(names), following)}
+        return type(self)(seed=self.seed, numbers={**self.numbers, **fresh})
 
     def code_of(self, name: str) -> bytes:
         """Return what the watermark of a picture says."""

@@ -96,7 +96,7 @@ def submit_batch_folder(
 
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
-    """Read a batch, and say which files are not in it."""
+    """Read a batch, and say which files are not in it and which watermarks will not lead to it."""
     from ...media.files.finder import LeftOut
     from ...node.client.batch.folder import read_batch
 
@@ -106,6 +106,8 @@ def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchF
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
+    for warning in folder.warnings:
+        say(f"warning: {warning}")
     return folder
 
 

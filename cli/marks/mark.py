@@ -11,7 +11,7 @@ from ..common.hexadecimal import hash_unless_file
 from ..common.keyring import public_key
 from ..common.marking import mark_signer_options, open_marker
 from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit, say
+from ..common.output import emit, say, say_left_out
 from ..common.submitting import bars
 from ..common.trusted_network import trusted_network
 from ..common.watermarking import WatermarkCommand, watermark_options
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 )
 @click.argument(
     "pictures",
-    metavar="IMAGE|FOLDER...",
+    metavar="IMAGE|FOLDER|ZIP...",
     nargs=-1,
     required=True,
     type=click.Path(path_type=Path, exists=True),
@@ -88,18 +88,19 @@ def mark(
     )
     watermarks = watermark.open()
     with open_marker(mark_signer, origin, data_dir, watermarks) as marker, bars() as progress:
-        report = mark_files(pictures, out, marker, watermark=watermarks is not None, on_progress=progress)
+        report = mark_files(
+            pictures,
+            out,
+            marker,
+            watermark=watermarks is not None,
+            on_progress=progress,
+            on_left_out=say_left_out,
+        )
     _print(report, as_json=as_json)
 
 
 def _print(report: MarkReport, *, as_json: bool) -> None:
     """Print what was written, and end with the error of the first file that failed."""
-    from ...media.files.finder import listed
-
-    if report.left_out:
-        say(f"left out, no pictures: {listed(report.left_out)}")
-    if not report.files and not report.failed:
-        raise UsageError("pictures", expected="at least one", got="folders without any")
     rows = [{"picture": file.source, "copy": str(file.copy), "result": file.result} for file in report.files]
     emit(rows, as_json=as_json, lines=[f"{row['result']}  {row['copy']}" for row in rows])
     problems = [_named(failure.source, failure.error) for failure in report.failed]
@@ -121,6 +122,7 @@ def _digest(generator: str) -> bytes:
 
 def _named(source: str, error: Any) -> Exception:
     """Return an error that says which picture it is about, with the exit code that it had."""
-    named = UsageError(f"{source}: {error.diagnostics()}")
+    line = error.diagnostics()
+    named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")
     named.exit_code = getattr(error, "exit_code", named.exit_code)
     return named

@@ -195,6 +195,7 @@ def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool,
         "images_per_part": records_per_part(genesis.params, public=draft.public),
         "payload_bytes": sum(len(part.payload.encode()) for part in parts),
         "left_out": list(folder.omitted),
+        "warnings": list(folder.warnings),
     }
     sizes = draft.sizes or ((len(folder.records), folder.width, folder.height),)
     told = {
@@ -202,7 +203,7 @@ def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool,
         "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
         "parts": len(parts),
     }
-    for name in ("width", "height", "left_out"):
+    for name in ("width", "height", "left_out", "warnings"):
         del told[name]
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
 

@@ -31,6 +31,8 @@ UNMARKED: Final = "unmarked_file"
 WATERMARK: Final = "watermark"
 TRUSTMARKED: Final = "trustmark"
 """What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
+SEED: Final = "watermark_seed"
+"""What it calls the seed that `mark` chose for them. The seed of a generator is never written there."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,7 +51,7 @@ def describe_registration(
 ) -> dict[str, str]:
     """Return what leads from a picture to its registration, all in hex; `pixels` are those that will be registered.
 
-    `hidden`: what a watermark in them says, as `WATERMARK` or `TRUSTMARKED`.
+    `hidden`: what a watermark in them says, as `WATERMARK` or `TRUSTMARKED`, and its `SEED`.
     """
     told = {
         "network": origin.network,

@@ -1,19 +1,26 @@
-"""Writes marked copies of files and folders, and numbers their watermarks."""
+"""Writes marked copies of files and folders, and numbers their watermarks.
+
+Several processes may write to one folder. They take turns, under a lock on the folder, to draw numbers and to put a
+finished copy in place.
+"""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import secrets
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from ..errors import MarkError, TargetExistsError
-from ..files.formats import SUFFIXES
+from ..errors import TargetExistsError
+from ..files.finder import FoundImage, LeftOut, open_images
+from ..files.formats import MAX_FILE_BYTES
+from ..files.source import read_path
 from ..files.writing import write_atomically
-from ..pixels.image import MAX_FILE_BYTES
-from ..watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering
+from ..watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
 from .marker import Marker
 
 MARKED_GROWTH_MAX: Final = 2
@@ -46,87 +53,123 @@ class MarkReport:
 
     files: tuple[MarkedFile, ...]
     failed: tuple[FailedFile, ...]
-    left_out: tuple[str, ...]
-    """Files in the folders that are not images."""
 
 
 def mark_files(
-    paths: Sequence[Path],
-    out: Path,
+    paths: Iterable[Path | str],
+    out: Path | str,
     marker: Marker,
     *,
     watermark: bool = False,
     on_progress: Callable[[str, int, int], object] = lambda *_: None,
+    on_left_out: Callable[[LeftOut], object] | None = None,
 ) -> MarkReport:
-    """Write a marked copy of each image below `out`. An image that fails does not stop the others."""
+    """Write a marked copy of each image below `out`. An image that fails does not stop the others.
+
+    No file is replaced, and a copy that an earlier call wrote is not signed again.
+
+    Args:
+        paths: images, folders and zip archives.
+        out: the folder for the copies, which keep their paths within a folder or archive.
+        marker: signs; see `open_marker`.
+        watermark: also set a watermark, of the marker's kind.
+        on_progress: called with the step, the number of the image and the count of all.
+        on_left_out: called for each folder or archive that has other files as well.
+    """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
-    left_out: list[str] = []
-    wanted = list(_each(paths, out, left_out))
-    numbering = _number(out, [name.as_posix() for _, name in wanted]) if watermark and wanted else None
-    for number, (source, name) in enumerate(wanted, 1):
-        on_progress("mark", number, len(wanted))
-        try:
-            code = None if numbering is None else numbering.code_of(name.as_posix())
-            result = _mark_file(marker, source, out / name, code)
-        except Exception as error:
-            if not callable(getattr(error, "diagnostics", None)):
-                raise
-            failed.append(FailedFile(source=str(source), error=error))
-            continue
-        files.append(MarkedFile(source=str(source), copy=out / name, result=result))
-    return MarkReport(files=tuple(files), failed=tuple(failed), left_out=tuple(left_out))
+    with open_images(map(Path, paths), skip=Path(out), on_left_out=on_left_out) as images:
+        output = _Output(Path(out), marker, watermark=watermark)
+        output.draw_numbers([image.output_name for image in images])
+        for number, image in enumerate(images, 1):
+            on_progress("mark", number, len(images))
+            try:
+                files.append(output.write(image))
+            except Exception as error:
+                if not callable(getattr(error, "diagnostics", None)):
+                    raise
+                failed.append(FailedFile(source=image.name, error=error))
+    return MarkReport(files=tuple(files), failed=tuple(failed))
 
 
-def _number(out: Path, names: Sequence[str]) -> Numbering:
-    """Give images the numbers that their watermarks say, and leave them where `submit` finds them."""
-    file = out / NUMBERING_FILE
-    known = (
-        Numbering.decode(_read(file, NUMBERING_BYTES_MAX))
-        if file.exists()
-        else Numbering(seed=secrets.token_bytes(32), numbers={})
-    )
-    numbering = known.including(names)
-    write_atomically(file, lambda path: path.write_bytes(numbering.encode()))
-    return numbering
+class _Output:
+    """The output folder during one call."""
 
+    def __init__(self, folder: Path, marker: Marker, *, watermark: bool) -> None:
+        self._folder = folder
+        self._marker = marker
+        self._has_watermarks = watermark
+        self._numbers: dict[str, tuple[bytes, int]] = {}
+        """Seed and number that were drawn for a name and are not used yet."""
+        self._sources: dict[Path, str] = {}
+        """The input to which each copy belongs."""
 
-def _read(path: Path, max_bytes: int) -> bytes:
-    size = path.stat().st_size
-    if size > max_bytes:
-        raise MarkError(f"size of {path.name}", expected=f"at most {max_bytes} bytes", got=str(size))
-    return path.read_bytes()
-
-
-def _mark_file(marker: Marker, source: Path, target: Path, watermark: bytes | None) -> str:
-    data = _read(source, MAX_FILE_BYTES)
-    if target.exists():
-        if marker.has_made(_read(target, MARKED_GROWTH_MAX * MAX_FILE_BYTES), data, watermark):
-            return FOUND
-        raise TargetExistsError(
-            str(target),
-            expected="no file, or this mark of the same picture",
-            got="another file",
-            hint="choose another --out",
-        )
-    marked = marker(data, watermark)
-    write_atomically(target, lambda path: path.write_bytes(marked))
-    return MARKED
-
-
-def _each(paths: Sequence[Path], out: Path, others: list[str]) -> Iterator[tuple[Path, Path]]:
-    """Yield each image and its name below `out`; add the other files of folders to `others`."""
-    made = out.resolve()
-    for given in paths:
-        if not given.is_dir():
-            yield given, Path(given.name)
-            continue
-        for folder, below, names in os.walk(given):
-            below[:] = sorted(
-                name for name in below if name[0] != "." and (Path(folder) / name).resolve() != made
+    def draw_numbers(self, names: Sequence[str]) -> None:
+        """Give new numbers to the names that have no copy: an earlier image of that name may have been delivered."""
+        wanted = [name for name in names if self._has_watermarks and not os.path.lexists(self._folder / name)]
+        if not wanted:
+            return
+        file = self._folder / NUMBERING_FILE
+        with self._locked():
+            known = (
+                Numbering.decode(read_path(str(file), NUMBERING_BYTES_MAX))
+                if file.exists()
+                else Numbering(seed=secrets.token_bytes(32), numbers={})
             )
-            for path in (Path(folder) / name for name in sorted(names) if name[0] != "."):
-                if path.suffix.lower() in SUFFIXES:
-                    yield path, path.relative_to(given)
-                else:
-                    others.append(str(path))
+            numbering = known.renumbering(wanted)
+            write_atomically(file, lambda path: path.write_bytes(numbering.encode()))
+        self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
+
+    def write(self, image: FoundImage) -> MarkedFile:
+        """Write the copy of an image, or find the one that is there."""
+        data, target = image.read(), self._folder / image.output_name
+        is_new = not os.path.lexists(target) and self._create(image.output_name, data)
+        if not is_new and not self._is_copy(target, data):
+            other = self._sources.get(target)
+            raise TargetExistsError(
+                f"{target} exists and is not this mark of this image"
+                if other is None
+                else f"{target} is already the copy of {other}",
+                hint="choose another --out" if other is None else "rename one, or mark it with another --out",
+            )
+        self._sources.setdefault(target, image.name)
+        return MarkedFile(source=image.name, copy=target, result=MARKED if is_new else FOUND)
+
+    def _create(self, name: str, data: bytes) -> bool:
+        """Mark an image and write it; False when another process has taken the name meanwhile."""
+        if name not in self._numbers:
+            self.draw_numbers([name])
+        if self._has_watermarks and name not in self._numbers:
+            return False
+        seed, number = self._numbers.pop(name, (None, 0))
+        marked = self._marker(data, None if seed is None else watermark_code(seed, number), seed=seed)
+        target = self._folder / name
+        with self._locked():
+            if os.path.lexists(target):
+                return False
+            try:
+                write_atomically(target, lambda path: path.write_bytes(marked))
+            except (FileExistsError, NotADirectoryError) as error:
+                raise TargetExistsError(
+                    f"{target} cannot be written, because a file has the name of its folder",
+                    hint="choose another --out",
+                ) from error
+        return True
+
+    def _is_copy(self, target: Path, data: bytes) -> bool:
+        """Tell whether a file is the marked copy of an image; it has its number from the run that wrote it."""
+        if not target.is_file():
+            return False
+        marked = read_path(str(target), MARKED_GROWTH_MAX * MAX_FILE_BYTES)
+        code = self._marker.watermark_of(marked) if self._has_watermarks else None
+        return (code is not None) == self._has_watermarks and self._marker.has_made(marked, data, code)
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        self._folder.mkdir(parents=True, exist_ok=True)
+        descriptor = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            yield
+        finally:
+            os.close(descriptor)

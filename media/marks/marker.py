@@ -13,7 +13,7 @@ from typing import Final
 from ..errors import MarkError
 from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 from ..pixels.image import Pixels, decode_image
-from .manifest import EARLIER, REGISTRATION, UNMARKED, Origin, define_manifest, describe_registration
+from .manifest import EARLIER, REGISTRATION, SEED, UNMARKED, Origin, define_manifest, describe_registration
 from .signing import Signer
 from .source_field import add_source
 from .stores import Store, open_context, read_store
@@ -32,10 +32,11 @@ class Marker:
         self._watermarks = watermarks
         self._context = open_context(time_stamp_url=signer.time_stamp_url)
 
-    def __call__(self, data: bytes, watermark: bytes | None = None) -> bytes:
+    def __call__(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> bytes:
         """Return a picture with the mark; one that has it already comes back as it is.
 
         `watermark`: 8 bytes to set in the pixels before they are described.
+        `seed`: the seed of those bytes, for the manifest. Anybody can read it there, so never pass a generator's.
 
         Raises:
             MarkError: no file of this format can be marked, or it says that it was made otherwise.
@@ -59,7 +60,7 @@ class Marker:
         if watermark is not None:
             finished = watermark_file(data, watermark, self._watermarks)
             pixels = decode_image(finished)
-            registration = self._describe(data, pixels, watermark)
+            registration = self._describe(data, pixels, watermark, seed)
         finished = add_source(finished)
         definition = define_manifest(pixels, registration, has_earlier=earlier is not None, file=finished)
         with c2pa.Builder(definition, context=self._context) as builder:
@@ -81,8 +82,24 @@ class Marker:
         registration = self._describe(data, pixels, watermark)
         return store is not None and self._is_own(store, registration, is_marked=marked == data)
 
-    def _describe(self, data: bytes, pixels: Pixels, watermark: bytes | None) -> dict[str, str]:
+    def watermark_of(self, marked: bytes) -> bytes | None:
+        """Return the 8 bytes that a file's manifest names for this marker's kind of watermark."""
+        try:
+            store = read_store(marked, self._context)
+            return (
+                None
+                if store is None
+                else bytes.fromhex(next(store.says(REGISTRATION))[self._watermarks.field])
+            )
+        except (MarkError, StopIteration, KeyError, TypeError, ValueError):
+            return None
+
+    def _describe(
+        self, data: bytes, pixels: Pixels, watermark: bytes | None, seed: bytes | None = None
+    ) -> dict[str, str]:
         hidden = {} if watermark is None else {self._watermarks.field: watermark}
+        if seed is not None:
+            hidden[SEED] = seed
         return describe_registration(data, pixels, self._origin, hidden)
 
     def _is_own(self, store: Store, registration: dict[str, str], *, is_marked: bool) -> bool:

@@ -470,6 +470,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             parts=some({"type": "object"}),
             objects={"type": "object"},
             left_out=some(TEXT),
+            warnings=some(TEXT),
         ),
         "post_detect": record(
             result=TEXT, sure=maybe(TEXT), headline=TEXT, confirmed=maybe(FLAG), notes=some(TEXT), not_checked=some(TEXT),

@@ -20,6 +20,13 @@ def make_portrait(width, height=None, *, seed=1):
     return pixels_of(Image.fromarray(samples))
 
 
+def portrait_file(seed, side=300, form="PNG", **options):
+    """Return such an image as a file."""
+    file = io.BytesIO()
+    picture_of(make_portrait(side, seed=seed)).save(file, form, **options)
+    return file.getvalue()
+
+
 def pixels_of(picture):
     """Return the pixels of a picture of Pillow's."""
     return Pixels(width=picture.width, height=picture.height, rgb=picture.tobytes(), media_type="image/png")

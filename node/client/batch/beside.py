@@ -88,7 +88,7 @@ def can_start() -> bool:
 
 
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
-    if isinstance(found, BatchRejected):
+    if isinstance(found, BatchRejected) or found.watermark is not None:  # the parent examines these again
         return REFUSED
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),

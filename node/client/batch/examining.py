@@ -14,6 +14,7 @@ from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_has
 from ....media.pixels.perceptual import perceptual_hash
 from ....media.pixels.small_pictures import read_together
 from .source import BatchRejected
+from .watermarks import WatermarkFacts, examine_watermark
 
 GROUP_BYTES: Final = 2**20
 """Of the files that are decoded together."""
@@ -31,6 +32,8 @@ class ImageFacts:
     height: int
     size_bytes: int
     media_type: str
+    watermark: WatermarkFacts | None = None
+    """None unless a manifest in the file names one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,13 +91,15 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
 
 
 def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
+    digest = pixel_hash(pixels)
     return ImageFacts(
         name=file.name,
-        pixel_hash=pixel_hash(pixels),
+        pixel_hash=digest,
         file_hash=file_hash(file.data),
         look=look,
         width=pixels.width,
         height=pixels.height,
         size_bytes=len(file.data),
         media_type=pixels.media_type,
+        watermark=examine_watermark(file.data, pixels, digest),
     )

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from ....media.watermark_code import NUMBERING_FILE
 from .examining import ImageFacts
 from .images import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .listed import ListedImages
-from .numbering import numbered
+from .numbering import find_numbers, indices_of
 from .opened import open_source
 from .plain import Sizes, read_images_of
 from .source import BatchRejected
@@ -80,6 +81,10 @@ class BatchFolder:
     """Why images of a plain folder were skipped."""
     litter: tuple[str, ...] = ()
     """Hidden and system files and folders in a plain folder."""
+    seeds: tuple[tuple[int, bytes | None], ...] = ()
+    """How many images with which seed follow each other; empty when all have `seed`, which is that of the first."""
+    warnings: tuple[str, ...] = ()
+    """Of watermarks that will not lead to this batch, and of manifests that do not fit their images."""
     source: Source | None = None
     """Where the images are when `path` does not lead to them."""
 
@@ -158,10 +163,14 @@ def _read_plain(
 ) -> BatchFolder:
     _check_none_produced(source)
     found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
-    images, sizes = found.images, found.sizes
+    watermarks = find_numbers(path, source, found.images)
+    seeds = {name: seed for name, (seed, _) in watermarks.by_name.items()}
+    numbers = {name: number for name, (_, number) in watermarks.by_name.items()}
+    images, sizes = _by_seed(found.images, seeds), found.sizes
     names = tuple(image.name for image in images)
     stages = _stages_beside(source)
-    seed, indices = numbered(path, source, names) or (None, _indices(names))
+    indices = indices_of(names, numbers) if numbers else _indices(names)
+    runs = tuple((len(list(run)), seed) for seed, run in groupby(map(seeds.get, names)))
     records = Records.of(
         Record(
             pixel_hash=image.pixel_hash, file_hash=image.file_hash, generator_index=index, cluster=NO_CLUSTER
@@ -176,7 +185,7 @@ def _read_plain(
         records=records,
         looks=tuple(image.look for image in images),
         public=True,
-        seed=seed,
+        seed=runs[0][1],
         seed_commitment=None,
         micro_batch=0,
         manifest_hash=sha256(manifest_bytes(images)),
@@ -188,7 +197,19 @@ def _read_plain(
         left_out=found.left_out,
         damaged=found.damaged,
         litter=source.litter,
+        seeds=runs if len(runs) > 1 else (),
+        warnings=watermarks.warnings,
     )
+
+
+def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
+    """Put the images of one seed side by side within each size, those without a seed last."""
+    if not seeds:
+        return images
+    ordered: list[ImageFacts] = []
+    for _, run in groupby(images, key=lambda image: (image.width, image.height)):
+        ordered += sorted(run, key=lambda image: (image.name not in seeds, seeds.get(image.name, b"")))
+    return ordered
 
 
 def _check_none_produced(source: Source) -> None:

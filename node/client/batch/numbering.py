@@ -1,83 +1,199 @@
-"""The seed and the numbers of pictures that `facechain mark` gave watermarks, so that these lead to the registration.
+"""The seed and number under which each watermarked image is registered, so that its watermark leads to the registration.
 
-Owns where the file with them is looked for: in the batch, or in a folder around it.
+Owns where a seed is looked for: in the manifests of the images, and in the sidecar files that `facechain mark` leaves in
+the batch or in a folder around it. A watermark that will lead nowhere is reported.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
+from typing import Final
 
 from ....consensus.base.errors import DecodeError
-from ....media.files.source import Source
-from ....media.watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering
+from ....media.files.finder import listed
+from ....media.files.source import Source, read_path
+from ....media.pixels.image import ImageRejected, decode_image
+from ....media.watermark_code import (
+    NUMBERING_BYTES_MAX,
+    NUMBERING_FILE,
+    NUMBERS,
+    Numbering,
+    split_code,
+    watermark_code,
+)
+from .examining import ImageFacts
 from .listed import ListedImages
 from .source import BatchRejected
+from .watermarks import read_code
+
+NO_SEED: Final = (
+    "the watermark will not lead to this registration, because its seed is missing: {names}. "
+    f"Put the {NUMBERING_FILE} of their output folder beside these files and submit them again; "
+    "if `facechain produce` made them, submit its whole folder"
+)
+NOT_CONFIRMED: Final = (
+    f"a manifest or {NUMBERING_FILE} names a watermark that was not found in the pixels, "
+    "so no watermark will lead to this registration: {names}. Submit the files as `facechain mark` wrote them"
+)
+CHANGED: Final = (
+    "the manifest does not fit the image, so its number was taken from the watermark in the pixels: {names}"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Numbers:
+    """What the watermarks of a batch ask for."""
+
+    by_name: Mapping[str, tuple[bytes, int]]
+    """Seed and number of each image whose watermark can lead to its registration."""
+    warnings: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Entry:
+    """The nearest sidecar of an image, and the image's path below it."""
+
+    numbering: Numbering
+    name: str
+
+    @property
+    def code(self) -> bytes | None:
+        """What the sidecar has for this name. Another image may have taken the name since."""
+        return self.numbering.code_of(self.name) if self.name in self.numbering.numbers else None
+
+
+def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Numbers:
+    """Return the seeds and numbers of a batch's images.
+
+    Raises:
+        BatchRejected: a sidecar file is damaged.
+    """
+    sidecars, entries = _sidecars(path, source, [image.name for image in images])
+    offered = {seed for image in images if image.watermark for seed in image.watermark.seeds}
+    known = sorted(offered | {sidecar.seed for sidecar in sidecars})
+    seeds = {_start(seed): seed for seed in known}
+    by_name: dict[str, tuple[bytes, int]] = {}
+    problems: defaultdict[str, list[str]] = defaultdict(list)
+    for image in images:
+        entry = entries.get(image.name)
+        if image.watermark is None and entry is None:
+            continue
+        code, problem = _code_of(source, image, entry)
+        if code is not None:
+            start, number = split_code(code)
+            if start in seeds:
+                by_name[image.name] = seeds[start], number
+            else:
+                problem = NO_SEED
+        if problem is not None:
+            problems[problem].append(source.describe(image.name))
+    return Numbers(
+        by_name=by_name, warnings=tuple(text.format(names=listed(names)) for text, names in problems.items())
+    )
+
+
+def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
+    """Return the generator index of each image; those without a number get the following ones."""
+    following = count(max(numbers.values()) + 1)
+    return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
 
 
 def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
-    """Return the seed of a batch and the number of each picture; None when none of them has a watermark of a numbering.
+    """Return the seed and the indices that a batch's one sidecar has for these names; None when it has none.
 
-    Pictures without a number get others.
+    No image is looked at; `find_numbers` does that.
 
     Raises:
-        BatchRejected: the file is damaged, or there are several: a batch has one seed.
+        BatchRejected: the sidecar is damaged, or there are several.
     """
-    inside = [name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE]
-    if inside:
-        _check_single(path, inside)
-        folder = inside[0].removesuffix(NUMBERING_FILE)
-        content = source.read(inside[0], max_bytes=NUMBERING_BYTES_MAX)
-        below = [name.removeprefix(folder) for name in names]
-        return _apply(_decode(content, source.describe(inside[0])), below)
-    around = {found for found in map(_numbering_above, _folders(path, source, names)) if found is not None}
-    if not around:
-        return None
-    _check_single(path, [str(file) for file in around])
-    (file,) = around
-    if file.stat().st_size > NUMBERING_BYTES_MAX:
-        raise BatchRejected(str(file), expected=f"at most {NUMBERING_BYTES_MAX} bytes", got="more")
-    below = [_below(file.parent, place) for place in _places(path, source, names)]
-    return _apply(_decode(file.read_bytes(), str(file)), below)
+    sidecars, entries = _sidecars(path, source, names)
+    if len(sidecars) > 1:
+        raise BatchRejected(str(path), expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
+    numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
+    return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None
 
 
-def _below(folder: Path, place: Path | None) -> str:
-    """Return the path of a picture as a numbering in that folder has it; none of them is empty."""
-    if place is None or not place.is_relative_to(folder):
-        return ""
-    return place.relative_to(folder).as_posix()
+def _start(seed: bytes) -> bytes:
+    """Return how the watermarks of a seed begin."""
+    return split_code(watermark_code(seed, 0))[0]
 
 
-def _folders(path: Path, source: Source, names: Sequence[str]) -> set[Path]:
-    """Return the folders in which pictures lie."""
-    if isinstance(source, ListedImages):
-        return {place.parent for place in _places(path, source, names) if place is not None}
-    below = {name.rpartition("/")[0] for name in names}
-    return {path.absolute() / folder for folder in below} if path.is_dir() else set()
+def _code_of(source: Source, image: ImageFacts, entry: _Entry | None) -> tuple[bytes | None, str | None]:
+    """Return what an image's watermark says, and what the user is to be warned of."""
+    if (found := image.watermark) is not None:
+        return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
+    # The file lies among marked ones, and a program may have removed its manifest.
+    from ....media.watermark.embedding import LEAST_SIDE
+
+    by_name = None if entry is None else entry.code
+    if min(image.width, image.height) < LEAST_SIDE:
+        return by_name, None  # only a TrustMark fits into it, and that cannot be read here
+    data = source.read(image.name)
+    try:
+        code = read_code(data, decode_image(data))
+    except ImageRejected as error:  # it was replaced meanwhile
+        raise BatchRejected(source.describe(image.name), expected=error.expected, got=error.got) from error
+    return code, NOT_CONFIRMED if code is None and by_name is not None else None
 
 
-def _places(path: Path, source: Source, names: Sequence[str]) -> list[Path | None]:
-    """Return where each picture lies; None for those that are in memory or in an archive."""
-    if isinstance(source, ListedImages):
-        return [image.absolute() if isinstance(image, Path) else None for image in map(source.image, names)]
-    return [path.absolute() / name for name in names] if path.is_dir() else []
+def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Numbering], dict[str, _Entry]]:
+    """Return all sidecars of a batch, and an entry for each image in a folder into which `mark` has written."""
+    inside = {
+        name.removesuffix(NUMBERING_FILE): _decode(
+            source.read(name, max_bytes=NUMBERING_BYTES_MAX), source.describe(name)
+        )
+        for name in source.names
+        if name.rpartition("/")[2] == NUMBERING_FILE
+    }
+    sidecars = list(inside.values())
+    entries: dict[str, _Entry] = {}
+    for file, below in ({} if "" in inside else _around(path, source, names)).items():
+        sidecars.append(_read(file))
+        entries |= _entries(sidecars[-1], below)
+    for top in sorted(inside):  # a nearer sidecar comes later
+        entries |= _entries(inside[top], {name: name[len(top) :] for name in names if name.startswith(top)})
+    return sidecars, entries
+
+
+def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Entry]:
+    """`below`: by the name of each image in the batch, its path below the sidecar."""
+    folders = {name.rpartition("/")[0] for name in numbering.numbers}
+    return {
+        name: _Entry(numbering=numbering, name=own)
+        for name, own in below.items()
+        if own.rpartition("/")[0] in folders
+    }
+
+
+def _around(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
+    """Return the sidecars on the disk around a batch, each with the paths of the images below it."""
+    if not isinstance(source, ListedImages):
+        file = _numbering_above(path.absolute()) if path.is_dir() else None
+        if file is None:
+            return {}
+        top = path.absolute().relative_to(file.parent)
+        return {file: {name: (top / name).as_posix() for name in names}}
+    places = {name: image.absolute() for name in names if isinstance(image := source.image(name), Path)}
+    files = {folder: _numbering_above(folder) for folder in {place.parent for place in places.values()}}
+    found: defaultdict[Path, dict[str, str]] = defaultdict(dict)
+    for name, place in places.items():
+        if (file := files[place.parent]) is not None:
+            found[file][name] = place.relative_to(file.parent).as_posix()
+    return found
 
 
 def _numbering_above(folder: Path) -> Path | None:
-    """Return the nearest numbering in a folder or around it."""
+    """Return the nearest sidecar in a folder or around it."""
     files = (each / NUMBERING_FILE for each in (folder, *folder.parents))
     return next((file for file in files if file.is_file()), None)
 
 
-def _check_single(path: Path, files: Sequence[str]) -> None:
-    if len(files) > 1:
-        raise BatchRejected(
-            str(path),
-            expected="pictures that were marked into one folder",
-            got=f"several: {', '.join(sorted(files)[:3])}",
-            advice="submit each folder by itself, so that the watermarks lead to the registrations",
-        )
+def _read(file: Path) -> Numbering:
+    return _decode(read_path(str(file), NUMBERING_BYTES_MAX, BatchRejected), str(file))
 
 
 def _decode(content: bytes, what: str) -> Numbering:
@@ -85,11 +201,3 @@ def _decode(content: bytes, what: str) -> Numbering:
         return Numbering.decode(content)
     except DecodeError as error:
         raise BatchRejected(what, expected=str(error.expected), got=str(error.got)) from error
-
-
-def _apply(numbering: Numbering, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
-    numbers = numbering.numbers
-    if not any(name in numbers for name in names):
-        return None
-    others = count(max(numbers.values()) + 1)
-    return numbering.seed, [numbers[name] if name in numbers else next(others) for name in names]

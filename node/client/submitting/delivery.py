@@ -146,6 +146,7 @@ class Delivery:
             parts=self._part_items,
             objects=self._objects,
             left_out=() if self._folder is None else self._folder.omitted,
+            warnings=() if self._folder is None else self._folder.warnings,
         )
         return self.receipt
 
@@ -186,7 +187,20 @@ class Delivery:
         others: Sequence[bytes] = ()
         if kept is None:
             others = await self._client.batches_by_root(self.draft.author, part.records_root)
+            others = [other for other in others if await self._has_seed_of(other, header)]
         await self._say(item, part.payload, header, kept=kept, others=others)
+
+    async def _has_seed_of(self, statement_id: bytes, header: BatchHeader) -> bool:
+        """Tell whether an earlier batch of the same records has a part's seed; without it, no watermark leads there."""
+        from ....consensus.statement import ABSENT
+
+        if header.seed_commitment == ABSENT:
+            return True
+        try:
+            batch = (await self._client.statement(statement_id)).content.get("batch")
+        except NotFoundError:
+            return False
+        return isinstance(batch, dict) and batch.get("seed_commitment") == header.seed_commitment.hex()
 
     async def _say(
         self,

@@ -82,6 +82,8 @@ class Draft:
     """Count, width and height of the images of one size after the other; empty when all have that of the batch."""
     sealed: bool = False
     """Whether the images leave encrypted: the records then name the encrypted files."""
+    seeds: tuple[tuple[int, bytes | None], ...] = ()
+    """Count and watermark seed of one run of images after the other; empty when all have the seed of the batch."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of batch.json."""
@@ -89,6 +91,7 @@ class Draft:
         for field in fields(self):
             value = getattr(self, field.name)
             content[field.name] = value.hex() if isinstance(value, bytes) else value
+        content["seeds"] = [(count, None if seed is None else seed.hex()) for count, seed in self.seeds]
         content["stages"] = [
             {**asdict(stage), "stage_type": stage.stage_type.label, "artifact": stage.artifact.hex()}
             for stage in self.stages
@@ -102,8 +105,8 @@ class Draft:
         from ..batch.stages import read_stage_list
 
         try:
-            # Release 0.1.0 kept no batches of several sizes and encrypted none.
-            given = {"sizes": [], "sealed": False, **content}
+            # Release 0.1.0 kept no batches of several sizes and encrypted none; commit a9bab1c none of several seeds.
+            given = {"sizes": [], "sealed": False, "seeds": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
             for name, may_be_null in _HEX_FIELDS.items():
                 if values[name] is not None or not may_be_null:
@@ -112,6 +115,7 @@ class Draft:
                 _check_plain(name, values[name], kinds)
             values["stages"] = read_stage_list(values["stages"], what)
             values["sizes"] = tuple(map(_size_run, values["sizes"]))
+            values["seeds"] = tuple(map(_seed_run, values["seeds"]))
         except (KeyError, TypeError, ValueError, BatchRejected) as error:
             raise _damaged(what, repr(error)) from error
         return cls(**values)
@@ -131,6 +135,14 @@ def _size_run(value: object) -> tuple[int, int, int]:
         case [int(count), int(width), int(height)] if min(count, width, height) > 0:
             return count, width, height
     raise ValueError(f"sizes: expected count, width and height, got {value!r}")
+
+
+def _seed_run(value: object) -> tuple[int, bytes | None]:
+    """Read a count, and a seed or null; ValueError otherwise."""
+    match value:
+        case [int(count), seed] if count > 0:
+            return count, None if seed is None else _hash("seeds", seed)
+    raise ValueError(f"seeds: expected a count and a seed, got {value!r}")
 
 
 def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
@@ -165,6 +177,10 @@ class Outbox:
     def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> Group:
         """Write a batch durably and return its group; the same batch again is the same group."""
         group = Group(self.root / "groups" / _name(draft, records))
+        seeds = _seeds_of(draft)
+        if seeds and group.exists and _seeds_of(group.draft()) != seeds:
+            # These images were submitted while a seed was missing, so their watermarks lead nowhere yet.
+            group = Group(self.root / "groups" / _name(draft, records, seeds))
         if group.exists:
             return group
         group.path.parent.mkdir(parents=True, exist_ok=True)
@@ -208,12 +224,16 @@ class Outbox:
         return self.root / "stages" / sha256(network + author + sha256(payload)).hex()
 
 
-def _name(draft: Draft, records: Records) -> str:
+def _seeds_of(draft: Draft) -> bytes:
+    return b"".join((draft.seed_commitment or b"", *(seed or b"" for _, seed in draft.seeds)))
+
+
+def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     """Name a group by author, records and openness; the network is left out, it may not be known yet."""
     from ....consensus.base.hashing import sha256
 
     parts = draft.author + sha256(records.packed) + bytes([draft.public]) + (draft.network or b"")
-    return sha256(parts)[:NAME_BYTES].hex()
+    return sha256(parts + seeds)[:NAME_BYTES].hex()
 
 
 class Group:

@@ -6,8 +6,10 @@ and writes no file; `delivery` does.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from bisect import bisect
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from ..base.answers import Receipt
@@ -68,6 +70,7 @@ def make_draft(
         with_objects=with_objects,
         sizes=tuple((run.count, run.width, run.height) for run in folder.sizes),
         sealed=sealed,
+        seeds=folder.seeds,
     )
 
 
@@ -81,6 +84,8 @@ class Part:
     perceptual_root: bytes | None = None
     size: tuple[int, int] | None = None
     """Width and height of its images, None when they have those of the batch."""
+    seed_commitment: bytes | None = None
+    """In a batch with several seeds: the commitment to this part's, if it has one."""
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
@@ -95,23 +100,22 @@ def records_per_part(params: Params, *, public: bool) -> int:
 
 
 def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params) -> tuple[Part, ...]:
-    """Divide a batch into as few parts as the limits allow, each with images of one size, in record order."""
+    """Divide a batch into as few parts as the limits allow, each with images of one size and seed, in record order."""
     from ....consensus.payloads import ImageBatch
     from ....consensus.records import RECORD_BYTES, Records
+    from ....consensus.statement import seed_commitment
 
     most = records_per_part(params, public=draft.public)
     parts: list[Part] = []
-    first = 0
-    for count, width, height in draft.sizes or ((len(records), draft.width, draft.height),):
-        for start in range(first, first + count, most):
-            end = min(start + most, first + count)
+    for first, last, size, seed in _runs(draft, len(records)):
+        for start in range(first, last, most):
+            end = min(start + most, last)
             piece = Records(records.packed[start * RECORD_BYTES : end * RECORD_BYTES])
             payload = ImageBatch(
                 records=piece,
                 perceptual=b"".join(looks[start:end]) if draft.public else None,
-                seed=draft.seed,
+                seed=seed if draft.public else None,
             )
-            size = (width, height)
             parts.append(
                 Part(
                     index=len(parts),
@@ -119,10 +123,19 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
                     records_root=piece.root(),
                     perceptual_root=payload.perceptual_root(),
                     size=size,
+                    seed_commitment=seed_commitment(seed) if draft.seeds and seed is not None else None,
                 )
             )
-        first += count
     return tuple(parts)
+
+
+def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
+    """Yield start, end, size and seed of each run of images that share both."""
+    sizes = draft.sizes or ((images, draft.width, draft.height),)
+    seeds = draft.seeds or ((images, draft.seed),)
+    size_ends, seed_ends = (list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds))
+    for start, end in pairwise(sorted({0, *size_ends, *seed_ends})):
+        yield start, end, sizes[bisect(size_ends, start)][1:], seeds[bisect(seed_ends, start)][1]
 
 
 def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
@@ -144,7 +157,7 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
         model=reference(draft.model),
         clustering=reference(draft.clustering),
         filter=reference(draft.filter),
-        seed_commitment=draft.seed_commitment or ABSENT,
+        seed_commitment=(part.seed_commitment if draft.seeds else draft.seed_commitment) or ABSENT,
         micro_batch=draft.micro_batch,
         manifest_hash=draft.manifest_hash,
         group=group_id(item.records_root for item in parts),
@@ -195,6 +208,8 @@ class SubmissionReceipt:
     """How many images the node took, or why none."""
     left_out: tuple[str, ...] = ()
     """Files of the folder that were not submitted; known while the folder is at hand."""
+    warnings: tuple[str, ...] = ()
+    """Of watermarks that do not lead to this registration; known for as long."""
 
     @property
     def missing(self) -> tuple[str, ...]:
@@ -235,4 +250,5 @@ class SubmissionReceipt:
             "parts": [item.to_json() for item in self.parts],
             "objects": dict(self.objects),
             "left_out": list(self.left_out),
+            "warnings": list(self.warnings),
         }

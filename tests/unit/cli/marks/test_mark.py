@@ -179,7 +179,7 @@ def test_without_the_extra_it_is_named(
 
 def test_files_that_stay_behind_are_named(folder, root, capsys):
     assert run(["mark", str(folder), "--out", str(folder.parent / "out")]) == 0
-    assert f"left out, no pictures: {folder / 'names.txt'}\n" in capsys.readouterr().err
+    assert f"{folder}: left out: names.txt\n" in capsys.readouterr().err
 
 
 def test_a_numbering_beyond_its_limit_is_refused(folder, root, capsys):

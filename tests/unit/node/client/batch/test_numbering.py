@@ -4,6 +4,8 @@ import pytest
 
 from facechain.media.watermark_code import NUMBERING_FILE, Numbering
 from facechain.node.client.batch.folder import read_batch, read_images
+from facechain.node.client.batch.numbering import numbered
+from facechain.node.client.batch.opened import open_source
 from facechain.node.client.batch.source import BatchRejected
 from support.pictures import make_picture
 
@@ -50,12 +52,22 @@ def test_pictures_without_a_watermark_have_no_seed(folder):
     assert read_batch(folder / "b.png").seed is None
 
 
-def test_a_damaged_numbering_and_two_of_them_are_refused(folder):
-    other = folder / "more" / NUMBERING_FILE
-    other.write_bytes((folder / NUMBERING_FILE).read_bytes())
-    with pytest.raises(BatchRejected, match="submit each folder by itself"):
-        read_batch(folder)
-    other.unlink()
+def test_each_image_has_the_seed_of_its_nearest_sidecar(folder):
+    other = Numbering(seed=bytes(32), numbers={"c.png": 7})
+    (folder / "more" / NUMBERING_FILE).write_bytes(other.encode())
+    batch = read_batch(folder)
+    assert batch.names == ("more/c.png", "a.png", "b.png")
+    assert batch.seeds == ((1, other.seed), (1, SEED), (1, None))
+    assert [record.generator_index for record in batch.records] == [7, 1, 8]
+
+
+def test_the_numbers_of_a_sidecar_can_be_looked_up_by_name(folder):
+    with open_source(folder) as source:
+        assert numbered(folder, source, ["a.png", "b.png"]) == (SEED, [1, 2])
+        assert numbered(folder, source, ["b.png"]) is None
+
+
+def test_a_damaged_numbering_is_refused(folder):
     for damaged in (b"{", b"[]", b'{"format": "facechain-watermarks-1", "seed": "00", "numbers": {}}'):
         (folder / NUMBERING_FILE).write_bytes(damaged)
         with pytest.raises(BatchRejected, match="a number for each picture"):
