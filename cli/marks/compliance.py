@@ -7,17 +7,18 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...media.marks.marker_files import read_pem
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
 from ..common.hexadecimal import read_hash
-from ..common.options import api_option, data_dir_option, examples, json_option, trust_options
+from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
 from ..common.output import columns, emit, say
+from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode
 
 if TYPE_CHECKING:
+    from ...media.marks.facts.trust import TrustLists
     from ...node.settings.data_dir import DataDir
 
 
@@ -42,7 +43,8 @@ if TYPE_CHECKING:
     metavar="N",
     help="How many images to look at, evenly over the batch.",
 )
-@trust_options
+@trust_lists_option
+@trust_network_option
 @trustmark_models_option
 @api_option
 @data_dir_option
@@ -52,7 +54,7 @@ def compliance(
     batch: str,
     images: Path | None,
     look_at: int,
-    trust: Path | None,
+    trust_lists: TrustLists,
     trust_network: str | None,
     trustmark_models: Path | None,
     api: str,
@@ -68,16 +70,14 @@ def compliance(
     """
     import c2pa  # noqa: F401 - named as missing before anything is asked
 
-    from ...media.marks.certificates import read_roots
-
     digest = read_hash("batch", batch)
-    roots = b"" if trust is None else read_roots(read_pem(trust), str(trust))
     with node_client(api, data_dir, trust_network) as node:
         report = node.compliance(
             digest,
             images=images,
             sample=look_at,
-            roots=roots,
+            roots=trust_lists.signers,
+            tsa_roots=trust_lists.time_stamps,
             trustmarks=TrustMarkReader(trustmark_models, say),
         )
     table = [

@@ -39,6 +39,8 @@ PURPOSES: Final = frozenset(
 
 ANY_PURPOSE: Final = ObjectIdentifier("2.5.29.37.0")
 
+_BAD_EXTENSIONS: Final = (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
+
 _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 
@@ -133,7 +135,7 @@ def is_for_claims(certificate: x509.Certificate) -> bool:
     """Tell whether a certificate's Extended Key Usage allows it to sign manifests; that of a time stamp does not."""
     try:
         return _has_purpose(certificate)
-    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+    except _BAD_EXTENSIONS:
         return False
 
 
@@ -143,7 +145,7 @@ def is_issued_under(chain: Sequence[x509.Certificate], roots: bytes) -> bool:
     for below, above in itertools.zip_longest(chain, chain[1:]):
         if any(below == anchor or _has_issued(anchor, below) for anchor in anchors):
             return True
-        if above is None or not _has_issued(above, below):
+        if above is None or not _has_issued(above, below) or not _is_authority(above):
             break
     return False
 
@@ -151,15 +153,15 @@ def is_issued_under(chain: Sequence[x509.Certificate], roots: bytes) -> bool:
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-        return not _is_of_a_signer(issuer)
-    except (
-        ValueError,
-        TypeError,
-        InvalidSignature,
-        UnsupportedAlgorithm,
-        x509.DuplicateExtension,
-        x509.UnsupportedGeneralNameType,
-    ):
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True
+
+
+def _is_authority(certificate: x509.Certificate) -> bool:
+    try:
+        return not _is_of_a_signer(certificate)
+    except _BAD_EXTENSIONS:
         return False
 
 

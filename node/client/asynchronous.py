@@ -206,6 +206,7 @@ class AsyncNodeClient:
         images: Path | None = None,
         sample: int = SAMPLE_IMAGES,
         roots: bytes = b"",
+        tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
     ) -> Compliance:
         """Report which measures of the EU's Code of Practice a registered batch meets. Needs the extra `c2pa`.
@@ -215,8 +216,10 @@ class AsyncNodeClient:
             images: a folder or zip archive with its images; else those that the node holds.
             sample: how many images to examine, spread evenly over the batch.
             roots: certificates, in PEM, of the authorities whose signers you trust.
+            tsa_roots: the same for time stamps only.
             trustmarks: reads TrustMarks; else one that uses the models of Adobe's package, if they are installed.
         """
+        from ...media.marks.facts.trust import TrustLists
         from .compliance.report import check_compliance
 
         return await check_compliance(
@@ -224,7 +227,7 @@ class AsyncNodeClient:
             _read_id(batch),
             images=images,
             sample=sample,
-            roots=roots,
+            trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             trusted=self._trusted,
             keeper=self._keeper(),

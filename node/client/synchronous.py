@@ -144,11 +144,14 @@ class NodeClient:
         images: Path | None = None,
         sample: int = SAMPLE_IMAGES,
         roots: bytes = b"",
+        tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
     ) -> Compliance:
         """Report which measures of the Code of Practice a batch meets; see `AsyncNodeClient.compliance`."""
         return self._run(
-            self._client.compliance(batch, images=images, sample=sample, roots=roots, trustmarks=trustmarks)
+            self._client.compliance(
+                batch, images=images, sample=sample, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks
+            )
         )
 
     def submit(

@@ -17,6 +17,7 @@ from ..base.errors import ClientError
 if TYPE_CHECKING:
     from ....consensus.records import Record
     from ....consensus.statement import BatchHeader
+    from ....media.marks.facts.trust import TrustLists
     from ....media.marks.trustmark_reader import TrustMarkReader
     from ..base.api import NodeApi
 
@@ -53,7 +54,7 @@ async def look_at_images(
     header: BatchHeader,
     *,
     folder: Path | None,
-    roots: bytes,
+    trust: TrustLists,
     trustmarks: TrustMarkReader,
 ) -> AsyncIterator[LookedAt]:
     """Yield what each of these images carries; those that cannot be had are left out."""
@@ -68,7 +69,7 @@ async def look_at_images(
             data = data if data is not None and sha256(data) == record.file_hash else None
         if data is None:
             continue
-        told, has_watermark, copy = await in_thread(_look, data, record, header, roots, trustmarks)
+        told, has_watermark, copy = await in_thread(_look, data, record, header, trust, trustmarks)
         manifest = None if told is None else told["manifest"]
         is_recovered = manifest is not None and await _has_manifest(client, copy, told["manifests"])
         yield LookedAt(
@@ -79,7 +80,7 @@ async def look_at_images(
 
 
 def _look(
-    data: bytes, record: Record, header: BatchHeader, roots: bytes, trustmarks: TrustMarkReader
+    data: bytes, record: Record, header: BatchHeader, trust: TrustLists, trustmarks: TrustMarkReader
 ) -> tuple[Any, bool, bytes]:
     """Return the marks of an image, whether its watermark names its record, and a copy of it without marks."""
     from PIL import Image
@@ -98,7 +99,7 @@ def _look(
     start, number = (b"", -1) if code is None else split_code(code)
     has_watermark = number == record.generator_index and header.seed_commitment.startswith(start)
     try:
-        return read_marks(data, roots=roots), has_watermark, copy.getvalue()
+        return read_marks(data, trust=trust), has_watermark, copy.getvalue()
     except MarkError:
         return None, has_watermark, copy.getvalue()
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from ....consensus.audit.provenance import Story
+    from ....media.marks.facts.trust import TrustLists
     from ..auditing.trust_store import Keeper
     from ..base.api import NodeApi
 
@@ -47,7 +48,7 @@ async def check_compliance(
     *,
     images: Path | None,
     sample: int,
-    roots: bytes,
+    trust: TrustLists,
     trustmarks: TrustMarkReader | None,
     trusted: bytes | None,
     keeper: Keeper | None,
@@ -61,7 +62,7 @@ async def check_compliance(
     size = min(sample, count)
     chosen = [payload.records[number * count // size] for number in range(size)]
     found = look_at_images(
-        client, chosen, header, folder=images, roots=roots, trustmarks=trustmarks or TrustMarkReader(None)
+        client, chosen, header, folder=images, trust=trust, trustmarks=trustmarks or TrustMarkReader(None)
     )
     facts = Batch(story=story, against=against, images=[item async for item in found], api=client.api)
     return Compliance(batch=batch, measures=tuple(judge_measures(facts)))
