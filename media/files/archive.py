@@ -34,6 +34,7 @@ ENTRY_BYTES: Final = 256
 
 _ENTRY_START: Final = b"PK\x01\x02"
 _LOCAL_HEADER_BYTES: Final = 30
+_NO_OVERLAP: Final = "members that do not overlap"
 _PIECE_BYTES: Final = 2**20
 
 END_RECORD_BYTES: Final = 22 + 65_535 + 20 + 56
@@ -108,7 +109,10 @@ class _CheckedDirectory:
             raise ArchiveUnreadable("archive-bomb", expected=expected, got=str(size))
         start = self._file.tell()
         pieces = (self._file.read(min(_PIECE_BYTES, size - done)) for done in range(0, size, _PIECE_BYTES))
-        _check_count(sum(piece.count(_ENTRY_START) for piece in pieces), self._max_members)
+        count = sum(piece.count(_ENTRY_START) for piece in pieces)
+        _check_count(count, self._max_members)
+        if count * _LOCAL_HEADER_BYTES > start:
+            raise ArchiveUnreadable("archive-bomb", expected=_NO_OVERLAP, got=f"{count} in {start} bytes")
         self._file.seek(start)
 
 
@@ -118,7 +122,7 @@ def _check_no_overlap(members: list[ZipInfo]) -> None:
         if first.header_offset + _LOCAL_HEADER_BYTES + first.compress_size > second.header_offset:
             raise ArchiveUnreadable(
                 "archive-bomb",
-                expected="members that do not overlap",
+                expected=_NO_OVERLAP,
                 got=f"{first.filename} and {second.filename} in the same place",
             )
 

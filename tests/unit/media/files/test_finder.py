@@ -117,6 +117,7 @@ BOMBS = {
     "bytes of archives inside archives": wide,
     "at most 3": deep,
     "members that do not overlap": lambda: repeated(2),
+    "do not overlap, got 5000 in": lambda: repeated(5_000),
     "files in archives inside archives": lambda: packed({"a.zip": repeated(100_000)}),
     "a list of files of at most": lambda: packed({"a.zip": repeated(400_000)}),
     "bytes unpacked from archives inside archives": twice_packed,
