@@ -127,9 +127,9 @@ def _read_csv(lines: _Lines, found: EarlierAnswers) -> None:
     places = [found.columns.index(name) for name in _NEEDED]
     width = 1 + max(place for place, name in enumerate(found.columns) if name in COLUMNS)
     for cells in csv.reader(lines, delimiter=found.delimiter, strict=True):
-        if any(map(str.strip, cells)):
-            if len(cells) < width and not lines.is_ended:
-                raise ValueError("an answer that was broken off")
+        if len(cells) < width and not lines.is_ended:
+            raise ValueError("an answer that was broken off")
+        if any(cell.strip() for place, cell in enumerate(cells) if place in places):
             found.rows.append(_row(*(cells[place] for place in places)))
         lines.keep()
 
@@ -139,7 +139,9 @@ def _read_heading(lines: _Lines, found: EarlierAnswers) -> None:
     for line in islice(lines, HEADING_LINES_MAX):
         is_blank = is_blank and not line.strip()
         for delimiter in DELIMITERS:
-            names = tuple(name.strip().lower() for name in next(csv.reader([line], delimiter=delimiter), ()))
+            names = tuple(
+                "_".join(name.lower().split()) for name in next(csv.reader([line], delimiter=delimiter), ())
+            )
             if set(_NEEDED) <= set(names) and (lines.is_ended or set(COLUMNS) <= set(names)):
                 found.delimiter, found.columns = delimiter, names
                 lines.keep()
@@ -153,7 +155,7 @@ def _row(subject: str, result: str, exit_code: str) -> Row:
     number = _WHOLE_NUMBER.fullmatch(exit_code)
     if number is None:
         raise ValueError("no exit code")
-    return Row(subject=subject, result=result.strip(), exit_code=int(ExitCode(int(number[1]))))
+    return Row(subject=subject, result=result.strip().lower(), exit_code=int(ExitCode(int(number[1]))))
 
 
 def _encoding_of(file: BinaryIO) -> str:

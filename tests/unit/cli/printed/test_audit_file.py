@@ -48,6 +48,7 @@ SAVED = {
     "other columns": lambda rows: table(
         [["a\nnote" if row[2] == "3" else "Notes", *row[::-1]] for row in rows]
     ).encode(),
+    "heading in words": lambda rows: table(rows).replace("exit_code", "Exit Code").encode(),
     "decimals": lambda rows: table(rows).replace(",3,", ",3.00,").encode(),
 }
 
