@@ -394,7 +394,9 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "GIF": "media.files.formats:GIF",
         "JPEG": "media.files.formats:JPEG",
         "PHOTOGRAPHS": "media.files.formats:PHOTOGRAPHS",
+        "PNG": "media.files.formats:PNG",
         "SUFFIXES": "media.files.formats:SUFFIXES",
+        "TIFF": "media.files.formats:TIFF",
         "WEBP": "media.files.formats:WEBP",
     },
     "node.batch_source": {

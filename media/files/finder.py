@@ -18,10 +18,8 @@ from ..errors import FileRejected
 from ..watermark_code import NUMBERING_FILE
 from .archive import ARCHIVE_STARTS, is_archive_name
 from .containers import open_container
-from .formats import GIF, MAX_FILE_BYTES, SUFFIXES, format_of
+from .formats import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
 from .source import HEAD_BYTES, Source, read_path
-
-IMAGE_SUFFIXES: Final = SUFFIXES | GIF.suffixes
 
 SHOWN_MAX: Final = 20
 """Files that a sentence names."""
