@@ -11,7 +11,7 @@ import json
 from typing import Final
 
 from ..errors import MarkError
-from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
+from ..files.formats import AVIF, GIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 from ..pixels.image import Pixels, decode_image
 from .manifest import EARLIER, REGISTRATION, SEED, UNMARKED, Origin, define_manifest, describe_registration
 from .signing import Signer
@@ -45,10 +45,15 @@ class Marker:
         import c2pa
 
         found = format_of(data)
-        if found not in MARKABLE:
+        if found is GIF and watermark is not None:
+            raise MarkError(
+                "a watermark cannot be set in a GIF, which has only 256 colours",
+                hint="mark it without a watermark, or convert it to PNG or WebP",
+            )
+        if found not in (*MARKABLE, GIF):
             raise MarkError(
                 "a file that cannot be marked",
-                expected=f"one of {', '.join(item.name for item in MARKABLE)}",
+                expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
                 got=describe_bytes(data) if found is None else found.name,
             )
         pixels = decode_image(data)

@@ -114,3 +114,11 @@ def test_all_five_commands_refuse_a_link_and_an_archive_beyond_a_limit(tmp_path:
         for arguments in (submit(path), ["mark", str(path), "--out", str(tmp_path / "out")], *others):
             assert run(arguments) == 3
             assert reason in "".join(capsys.readouterr()), arguments
+
+
+@pytest.mark.usefixtures("data_dir")
+def test_a_gif_is_refused_a_watermark_with_a_way_out(tmp_path, capsys):
+    (tmp_path / "a.gif").write_bytes(image("GIF", 1))
+    assert run(["certificate", "new", "Example GmbH"]) == 0
+    assert run(["mark", str(tmp_path / "a.gif"), "--out", str(tmp_path / "out"), "--watermark"]) == 3
+    assert "mark it without a watermark" in capsys.readouterr().err
