@@ -299,9 +299,10 @@ class ChainReader:
         found = find(self.reader, table, digest, limit=limit, runs=runs)
         return tuple(RecordPlace.decode(place) for place in found)
 
-    def looks(self) -> Iterator[tuple[Place, bytes]]:
-        """Yield (place, perceptual column) of every batch that has one, oldest first."""
-        return ((Place.decode(key), column) for key, column in self.reader.scan(Table.LOOKS))
+    def looks(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
+        """Yield (place, perceptual column) of every batch that has one, oldest first, from a block on."""
+        rows = self.reader.scan(Table.LOOKS, start=height_key(first_height))
+        return ((Place.decode(key), column) for key, column in rows)
 
     def naming(self, statement: bytes, kind: Kind) -> Iterator[Place]:
         """Yield the places of the statements of a kind that name a statement, oldest first."""

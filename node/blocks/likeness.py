@@ -1,6 +1,6 @@
-"""The search for registered images that look like one in hand.
+"""The linear search by perceptual hash, for the hashes that `hash_index` has no tables of.
 
-Owns the comparison of perceptual hashes, many at a time. What counts as a likeness is for the caller to say.
+How near a hash must be is for the caller to say.
 """
 
 from __future__ import annotations
@@ -44,7 +44,11 @@ class Near:
 
 
 def find_near(
-    columns: Iterable[tuple[Place, bytes]], wanted: Sequence[Wanted], *, limit: int, scanned_max: int
+    columns: Iterable[tuple[Place, bytes]],
+    wanted: Sequence[Wanted],
+    *,
+    limit: int,
+    scanned_max: int | None = None,
 ) -> tuple[list[Near], int, bool]:
     """Return the nearest images, each once, how many were compared, and whether those were all."""
     best: list[Near] = []
@@ -52,7 +56,7 @@ def find_near(
     held: list[tuple[Place, bytes]] = []
     waiting = 0
     for place, column in columns:
-        if scanned + waiting >= scanned_max:
+        if scanned_max is not None and scanned + waiting >= scanned_max:
             is_complete = False
             break
         held.append((place, column))
@@ -65,24 +69,30 @@ def find_near(
     return best, scanned + waiting, is_complete
 
 
+def scan(hashes: NDArray[np.uint64], wanted: Sequence[Wanted], limit: int) -> list[tuple[int, int, int]]:
+    """Return distance, row and the number of the wanted hash for the nearest of some hashes, of shape (n, 4)."""
+    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+
+    best: list[tuple[int, int, int]] = []
+    for start in range(0, len(hashes), HASHES_AT_ONCE):
+        distances, nearest = _compare(hashes[start : start + HASHES_AT_ONCE], wanted)
+        rows = np.flatnonzero(nearest >= 0)
+        rows = rows[np.argsort(distances[rows], kind="stable")[:limit]]
+        found = zip(distances[rows].tolist(), (start + rows).tolist(), nearest[rows].tolist(), strict=True)
+        best = heapq.nsmallest(limit, [*best, *found])
+    return best
+
+
 def _near(held: Sequence[tuple[Place, bytes]], wanted: Sequence[Wanted], limit: int) -> Iterator[Near]:
     """Yield the nearest images of some columns."""
     import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
 
     hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
     ends = list(accumulate(len(column) // HASH_BYTES for _, column in held))
-    for start in range(0, len(hashes), HASHES_AT_ONCE):
-        distances, nearest = _compare(hashes[start : start + HASHES_AT_ONCE], wanted)
-        found = np.flatnonzero(nearest >= 0)
-        for number in found[np.argsort(distances[found], kind="stable")[:limit]].tolist():
-            row = start + number
-            column = bisect_right(ends, row)
-            place, record = held[column][0], row - (ends[column - 1] if column else 0)
-            yield Near(
-                int(distances[number]),
-                RecordPlace(place.height, place.index, record),
-                int(nearest[number]),
-            )
+    for distance, row, number in scan(hashes, wanted, limit):
+        column = bisect_right(ends, row)
+        place, record = held[column][0], row - (ends[column - 1] if column else 0)
+        yield Near(distance, RecordPlace(place.height, place.index, record), number)
 
 
 def _compare(

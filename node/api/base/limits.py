@@ -41,7 +41,7 @@ LOOK_BITS: Final = 256
 LOOKS_ASKED_MAX: Final = 32
 """Perceptual hashes in one search: the readings of one picture."""
 LOOKS_SCANNED_MAX: Final = 2_000_000
-"""Perceptual hashes that one search goes through, oldest batch first; an answer says when there were more."""
+"""Where the search of a node of commit a9bab1c stops. This node searches all."""
 
 MATCHES_DEFAULT: Final = 10
 MATCHES_MAX: Final = 50

@@ -19,6 +19,7 @@ from ....consensus.params import Genesis
 from ....consensus.state import StateView
 from ...blocks.commitments import Commitments
 from ...blocks.damage import RowDamaged
+from ...blocks.hash_index import HashIndex
 from ...blocks.index import ChainReader
 from ...chain.state import ChainState
 from ...proofs.open_batches import OpenBatches
@@ -78,6 +79,7 @@ class Snapshot:
     counts: CountsCache
     batches: OpenBatches = field(default_factory=OpenBatches)
     commitments: Commitments = field(default_factory=Commitments)
+    hashes: HashIndex = field(default_factory=HashIndex)
     is_quick: bool = False
     """Others wait for this answer: what takes more than a few rows is left for later."""
 
@@ -121,6 +123,7 @@ class SnapshotReader:
         self._counts = CountsCache()
         self.batches = OpenBatches()
         self._commitments = Commitments()
+        self._hashes = HashIndex()
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
         self._looks = GroupedReads(self._quick, self._look_all)
@@ -176,6 +179,7 @@ class SnapshotReader:
                 counts=self._counts,
                 batches=self.batches,
                 commitments=self._commitments,
+                hashes=self._hashes,
                 is_quick=is_quick,
             )
 

@@ -13,7 +13,7 @@ from ....consensus.payloads import ImageBatch, Retract, Stage
 from ....consensus.records import NO_CLUSTER, Record
 from ....consensus.statement import ABSENT, BatchHeader, Statement
 from ...blocks.index import RecordPlace
-from ...blocks.likeness import Near, Wanted, find_near
+from ...blocks.likeness import Near, Wanted
 from ...proofs.mentions import Mentions
 from ...proofs.names import names_of
 from ...proofs.open_batches import OpenBatch
@@ -22,7 +22,6 @@ from ..base.limits import (
     CLAIMS_MAX,
     LOOK_FALSE_MATCH_BOUND,
     LOOK_MATCH_DISTANCE,
-    LOOKS_SCANNED_MAX,
 )
 from ..base.searching import not_registered
 from ..base.snapshot import Snapshot
@@ -237,8 +236,8 @@ def looks_view(
 
 
 def near_looks(snapshot: Snapshot, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int, bool]:
-    """Return the images nearest to any of some looks, how many were scanned, and whether that was all."""
-    return find_near(snapshot.chain.looks(), wanted, limit=limit, scanned_max=LOOKS_SCANNED_MAX)
+    """Return the images nearest to any of some looks, how many were searched, and True: that is all of them."""
+    return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
 def nearest_looks(

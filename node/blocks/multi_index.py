@@ -1,0 +1,97 @@
+"""An exact search among many perceptual hashes that reads a few in a hundred of them.
+
+Multi-index hashing (Norouzi, Punjani and Fleet, "Fast Search in Hamming Space with Multi-Index Hashing", 2012): each hash
+is cut into 12 keys, with a table for each. Two hashes that differ in at most 48 bits differ in at most 4 bits of some key,
+so probing the buckets around each key misses nothing.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+import numpy as np
+from numpy.typing import NDArray
+
+Hashes = NDArray[np.uint64]
+"""Of shape (n, 4)."""
+
+KEYS_PER_WORD: Final = 3
+TABLES: Final = 4 * KEYS_PER_WORD
+KEY_BITS_MAX: Final = 21
+KEY_RADIUS_MAX: Final = 5
+"""Wider searches would probe more buckets than a scan reads hashes."""
+
+HASHES_PER_CANDIDATE: Final = 8
+"""A scan reads about so many hashes in the time that one candidate takes."""
+
+CANDIDATES_AT_ONCE: Final = 16_384
+
+
+class MultiIndex:
+    """Tables over hashes that do not change. They take 48 bytes a hash, and up to 100 MB for their buckets."""
+
+    def __init__(self, hashes: Hashes) -> None:
+        self._hashes = hashes
+        count = len(hashes)
+        self._bits = min(KEY_BITS_MAX, max(1, count.bit_length() - 1))
+        self._rows = np.empty((TABLES, count), np.uint32)
+        """Of each table, the rows in the order of their keys."""
+        self._starts = np.zeros((TABLES, (1 << self._bits) + 1), np.uint32)
+        """Where each bucket starts in `_rows`, flattened."""
+        for table in range(TABLES):
+            self._fill(table)
+
+    def _fill(self, table: int) -> None:
+        keys = self._keys(self._hashes, table)
+        self._starts[table, 1:] = np.bincount(keys, minlength=1 << self._bits).cumsum()
+        self._starts[table] += table * len(keys)
+        keys <<= 32
+        keys |= np.arange(len(keys), dtype=np.uint32)
+        keys.sort()
+        np.copyto(self._rows[table], keys, casting="unsafe")
+
+    def _keys(self, hashes: Hashes, table: int) -> NDArray[np.int64]:
+        """Return the key of each hash in a table; no two tables share a bit."""
+        word, part = divmod(table, KEYS_PER_WORD)
+        keys = hashes[:, word] >> np.uint64(part * KEY_BITS_MAX)
+        keys &= np.uint64((1 << self._bits) - 1)
+        return keys.view(np.int64)
+
+    def within(self, look: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
+        """Return the rows within a distance, some more than once, and their distances; None when a scan is faster."""
+        if max_distance // TABLES > KEY_RADIUS_MAX:
+            return None
+        wanted = np.frombuffer(look, np.uint64).reshape(1, 4)
+        buckets = []
+        for table in range(TABLES):
+            # If every key differed in more than its radius, the sum would exceed the distance.
+            around = _flips(self._bits, (max_distance - table) // TABLES) ^ self._keys(wanted, table)
+            buckets.append(around + table * self._starts.shape[1])
+        probed = np.concatenate(buckets)
+        starts = self._starts.take(probed).astype(np.intp)
+        sizes = self._starts.take(probed + 1) - starts
+        ends = sizes.cumsum()
+        if ends[-1] * HASHES_PER_CANDIDATE > len(self._hashes):
+            return None
+        rows = self._rows.take(np.repeat(starts + sizes - ends, sizes) + np.arange(ends[-1]))
+        distances = self._distances(rows, wanted)
+        near = distances <= max_distance
+        return rows[near], distances[near]
+
+    def _distances(self, rows: NDArray[np.uint32], wanted: Hashes) -> NDArray[np.uint32]:
+        distances = np.empty(len(rows), np.uint32)
+        repeated = np.tile(wanted, (min(len(rows), CANDIDATES_AT_ONCE), 1))
+        for start in range(0, len(rows), CANDIDATES_AT_ONCE):
+            hashes = self._hashes.take(rows[start : start + CANDIDATES_AT_ONCE], axis=0)
+            hashes ^= repeated[: len(hashes)]
+            # The product adds four bytes in the highest. A candidate shares bits of a key, so the sum is below 256.
+            counts = np.bitwise_count(hashes).view(np.uint32)[:, 0]
+            distances[start : start + len(hashes)] = (counts * np.uint32(0x01010101)) >> 24
+        return distances
+
+
+@cache
+def _flips(bits: int, radius: int) -> NDArray[np.intp]:
+    """Return all numbers of so many bits in which at most `radius` are set."""
+    return np.flatnonzero(np.bitwise_count(np.arange(1 << bits, dtype=np.uint32)).astype(np.int8) <= radius)
