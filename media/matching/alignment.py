@@ -1,6 +1,6 @@
 """Where a reference may lie in an image that was cropped, scaled, mirrored, turned or framed.
 
-Three searches propose placements, the cheapest first, and `refine` corrects one to a fraction of a pixel. Whether the
+Three searches propose placements, the cheapest first, and each is corrected to a fraction of a pixel. Whether the
 images agree there is decided in `differences`.
 """
 
@@ -38,14 +38,19 @@ CORRELATION_MIN: Final = 0.3
 KEYPOINT_SIDES: Final = (192, 640)
 """Least and greatest longer side at which keypoints are detected."""
 
-KEYPOINTS_MAX: Final = 1_000
+REFERENCE_KEYPOINTS: Final = 800
+IMAGE_KEYPOINTS: Final = 4_000
+"""More, since text around the reference takes the strongest."""
+
 KEYPOINT_MATCHES_MIN: Final = 5
 NEAREST_RATIO: Final = 0.8
 """Lowe's test: a keypoint's match must be this much nearer than the second best."""
 
-REFINING_SIDES: Final = (32, 96, 256)
-REFINING_STEPS: Final = 10
-SETTLED_PIXELS: Final = 0.02
+REFINING_SIDES: Final = {32: 10, 96: 6, 224: 3}
+"""The resolutions at which a placement is corrected, each with its greatest number of steps."""
+
+DISTINCT_FROM: Final = 0.004
+SETTLED_PIXELS: Final = 0.05
 STRETCH_MAX: Final = 2.5
 """Greatest change of the aspect ratio."""
 
@@ -56,8 +61,22 @@ MIRROR: Final = np.array([[-1.0, 0, 1], [0, 1, 0], [0, 0, 1]])
 QUARTER_TURN: Final = np.array([[0.0, -1, 1], [1, 0, 0], [0, 0, 1]])
 
 
-def propose(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
-    """Yield likely placements. Each search runs only when the caller asks for more."""
+def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
+    """Yield different placements at which the images may agree. Work is done only when more are asked for."""
+    found: list[Placement] = []
+    for proposal in _proposals(image, reference):
+        placement: Placement | None = proposal
+        for side in REFINING_SIDES:
+            if placement is None or any(np.abs(placement - other).max() < DISTINCT_FROM for other in found):
+                break
+            placement = _refined(image, reference, placement, side)
+        else:
+            if placement is not None:
+                found.append(placement)
+                yield placement
+
+
+def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
     height, width = image.luma.shape
     boxes = ((0, height, 0, width), *find_framed(image.rgb))
     views = [view for box in boxes for view in _orientations(image.luma, box)]
@@ -66,21 +85,18 @@ def propose(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
     yield from _by_keypoints(image.luma, reference.luma)
 
 
-def refine(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Placement | None:
-    """Return the placement nearby at which the images agree best; None if it is no plausible one."""
-    for side in REFINING_SIDES:
-        if not _is_plausible(placement, image, reference):
+def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, side: int) -> Placement | None:
+    """Return the placement nearby at which the images agree best at one resolution; None if it is not plausible."""
+    if not _is_plausible(placement, image, reference):
+        return None
+    grid = SharedGrid(image.luma, reference.luma, placement, side)
+    for _ in range(REFINING_SIDES[side]):
+        overlay = grid.overlay(placement)
+        if overlay.shared.sum() < SHARED_PIXELS_MIN:
             return None
-        grid = SharedGrid(image.luma, reference.luma, placement, side)
-        for _ in range(REFINING_STEPS):
-            overlay = grid.overlay(placement)
-            if overlay.shared.sum() < SHARED_PIXELS_MIN:
-                return None
-            shift = _step(overlay)
-            placement = placement @ (np.eye(3) + shift)
-            if np.abs(shift).max() * max(overlay.shared.shape) < SETTLED_PIXELS:
-                break
-        if max(overlay.shared.shape) < side:
+        shift = _step(overlay)
+        placement = placement @ (np.eye(3) + shift)
+        if np.abs(shift).max() * max(overlay.shared.shape) < SETTLED_PIXELS:
             break
     return placement if _is_plausible(placement, image, reference) else None
 
@@ -137,24 +153,24 @@ def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterat
     yield from (placement for score, placement in found[:2] if score >= CORRELATION_MIN)
 
 
-def _keypoints(luma: Array) -> tuple[Array, Array | None, Placement]:
+def _keypoints(luma: Array, count: int) -> tuple[Array, Array | None, Placement]:
     """Return SIFT keypoints, their descriptors, and the matrix from unit coordinates to theirs."""
     side = max(luma.shape)
     scaled = resized(luma, float(np.clip(side, *KEYPOINT_SIDES)) / side)
-    detector = cv2.SIFT.create(nfeatures=KEYPOINTS_MAX, contrastThreshold=0.01)
+    detector = cv2.SIFT.create(nfeatures=count, contrastThreshold=0.01)
     points, descriptors = detector.detectAndCompute(scaled, None)
     # Keypoints of equal strength, as in a pattern, are all returned.
-    kept = descriptors[: 2 * KEYPOINTS_MAX] if len(points) >= KEYPOINT_MATCHES_MIN else None
+    kept = descriptors[: 2 * count] if len(points) >= KEYPOINT_MATCHES_MIN else None
     return np.array([point.pt for point in points], np.float32), kept, to_pixels(scaled)
 
 
 def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
     """Yield the placements on which most keypoints agree: of the reference as it is, and mirrored."""
-    targets, described, to_image = _keypoints(image)
+    targets, described, to_image = _keypoints(image, IMAGE_KEYPOINTS)
     if described is None:
         return
     for source, flip in ((reference, np.eye(3)), (np.ascontiguousarray(reference[:, ::-1]), MIRROR)):
-        points, descriptors, to_source = _keypoints(source)
+        points, descriptors, to_source = _keypoints(source, REFERENCE_KEYPOINTS)
         if descriptors is None:
             return
         pairs = cv2.BFMatcher().knnMatch(descriptors, described, k=2)
@@ -181,6 +197,8 @@ def _step(overlay: Overlay) -> Array:
     motion = [-slope * term for slope in (across * width, down * height) for term in (x, y, 1)]
     terms = np.stack([*motion, np.ones_like(x), reference, reference**2]).reshape(9, -1)
     inner = cv2.erode(overlay.shared.astype(np.float32), np.ones((3, 3)), borderValue=(0,))
+    # An edge that is slightly out of place has a large error too, and must keep its weight.
+    tolerated = 4 + np.minimum(*(_steepness(plane) for plane in (image, 128 * reference))) / 2
     weights = inner
     for _ in range(3):
         weighted = terms * weights.ravel()
@@ -189,8 +207,14 @@ def _step(overlay: Overlay) -> Array:
         normal += np.diag([1e-4 * normal[:6, :6].max() + 1] * 6 + [1e-3] * 3)
         solution = np.linalg.solve(normal, weighted @ image.ravel()).astype(np.float32)
         error = blurred((image - (solution @ terms).reshape(height, width)) ** 2 * inner, 1.5)
-        weights = inner / (1 + error / (4 * np.median(error[overlay.shared]) + 4)) ** 2
+        weights = inner / (1 + error / (4 * np.median(error[overlay.shared]) + tolerated)) ** 2
     return np.vstack([solution[:6].reshape(2, 3), np.zeros(3)])
+
+
+def _steepness(luma: Array) -> Array:
+    """Return the local mean of the squared gradient."""
+    down, across = np.gradient(luma)
+    return blurred(down**2 + across**2, 1.5)
 
 
 def _is_plausible(placement: Placement, image: WorkingCopy, reference: WorkingCopy) -> bool:

@@ -20,17 +20,20 @@ if TYPE_CHECKING:
     from .differences import Differences
     from .working_copy import Placement, WorkingCopy
 
+SCREENED_SIDE_PIXELS: Final = 96
+"""Longer side of a first, cheap comparison, which most wrong placements fail."""
+
 COMPARED_SIDE_PIXELS: Final = 448
 """Longer side at which larger images are compared."""
 
 SHOWN_SHARE_MIN: Final = 0.15
 """Least part of the reference's area that a copy shows."""
 
-SAME_MISMATCH_MAX: Final = 0.2
-CHANGED_MISMATCH_MAX: Final = 0.2
-"""Greatest `Differences.mismatch` of the two outcomes."""
+MISMATCH_MAX: Final = 0.22
+MISMATCH_PER_CHANGED_SHARE: Final = 0.35
+"""The more has changed, the more exactly the rest must agree: parts of unrelated faces are roughly alike."""
 
-CHANGED_SHARE_MAX: Final = 0.6
+CHANGED_SHARE_MAX: Final = 0.5
 AGREEING_SHARE_MIN: Final = 0.25
 REGIONS_MAX: Final = 16
 
@@ -106,9 +109,8 @@ def compare(image: Pixels, reference: Pixels) -> Comparison:
 
 
 def _compare(image: Pixels, reference: Pixels) -> Comparison:
-    from .alignment import propose, refine
-    from .differences import find_differences
-    from .working_copy import SharedGrid, WorkingCopy
+    from .alignment import placements
+    from .working_copy import WorkingCopy
 
     sizes = (image.width, image.height), (reference.width, reference.height)
     if sizes[0] == sizes[1] and image.rgb == reference.rgb:
@@ -117,15 +119,9 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
         )
     ours, theirs = WorkingCopy.of(image), WorkingCopy.of(reference)
     best = Comparison(outcome=Outcome.DIFFERENT, image_size=sizes[0], reference_size=sizes[1])
-    for proposal in propose(ours, theirs):
-        placement = refine(ours, theirs, proposal)
-        if placement is None:
-            continue
-        overlay = SharedGrid(ours.rgb, theirs.rgb, placement, COMPARED_SIDE_PIXELS).overlay(placement)
-        if overlay.shared.mean() < SHOWN_SHARE_MIN:
-            continue
-        differences = find_differences(overlay)
-        if _is_related(differences) and differences.changed_share < best.changed_share:
+    for placement in placements(ours, theirs):
+        differences = _differences(ours, theirs, placement)
+        if differences is not None and differences.changed_share < best.changed_share:
             best = _describe(differences, placement, ours, *sizes)
             if best.changed_share == 0:
                 break
@@ -154,13 +150,22 @@ def compare_file(
     return None if reference is None else compare(image, reference)
 
 
-def _is_related(differences: Differences) -> bool:
-    """Tell whether enough of two images agrees, and closely enough, for one to be made from the other."""
-    return (
-        differences.mismatch <= (CHANGED_MISMATCH_MAX if differences.changed_share else SAME_MISMATCH_MAX)
-        and differences.changed_share <= CHANGED_SHARE_MAX
-        and differences.agreeing_share >= AGREEING_SHARE_MIN
-    )
+def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Differences | None:
+    """Return how two images differ at a placement; None unless one can have been made from the other."""
+    from .differences import find_differences
+    from .working_copy import SharedGrid
+
+    for side in (SCREENED_SIDE_PIXELS, COMPARED_SIDE_PIXELS):
+        overlay = SharedGrid(image.rgb, reference.rgb, placement, side).overlay(placement)
+        if overlay.shared.mean() < SHOWN_SHARE_MIN:
+            return None
+        found = find_differences(overlay)
+        if found.changed_share > CHANGED_SHARE_MAX:
+            return None
+        if max(overlay.shared.shape) < side:
+            break
+    mismatch_max = MISMATCH_MAX - MISMATCH_PER_CHANGED_SHARE * found.changed_share
+    return found if found.mismatch <= mismatch_max and found.agreeing_share >= AGREEING_SHARE_MIN else None
 
 
 def _describe(

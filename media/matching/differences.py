@@ -19,17 +19,26 @@ SMOOTHING: Final = 0.9
 WINDOW: Final = 1.6
 """Sigma of the neighbourhood over which a difference is averaged."""
 
-LUMA_TOLERANCE: Final = 6.0
+LUMA_TOLERANCE: Final = 8.0
 CHROMA_TOLERANCE: Final = 14.0
 """Levels, of 255, by which an area without contrast may differ."""
 
-CONTRAST_TOLERANCE: Final = 0.35
+CONTRAST_TOLERANCE: Final = 0.45
 """Share of an area's own contrast that is added, since edges suffer most from compression and scaling."""
 
 TEXTURE_MIN: Final = 1.0
 """Local contrast, in levels, from which an area says something about the image."""
 
-FITTED_PIXELS_MAX: Final = 8_192
+NOISE_LEVELS: Final = 1.5
+"""Detail fainter than this is lost in any re-encoding."""
+
+TONE_KNEES: Final = (-0.7, -0.25, 0.25, 0.6)
+"""Where the fitted tone curve of a channel may bend, between black at -1 and white at 1."""
+
+SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
+"""Blurs whose fitted mix stands for any softening or sharpening."""
+
+FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(
     [[0.299, 0.587, 0.114], [-0.169, -0.331, 0.5], [0.5, -0.419, -0.081]], np.float32
 )
@@ -55,11 +64,14 @@ def find_differences(overlay: Overlay) -> Differences:
     # The outermost pixels are mixed with a frame, or with nothing.
     shared = cv2.erode(overlay.shared.astype(np.uint8), np.ones((3, 3)), borderValue=(0,)).astype(bool)
     area = _Area(shared)
-    image = area.mean(cv2.transform(overlay.image, TO_LUMA_CHROMA), SMOOTHING)
-    reference = area.mean(cv2.transform(overlay.reference, TO_LUMA_CHROMA), SMOOTHING)
-    expected = _recoloured(reference, image, area)
-    luma, error = image[..., 0], image - expected
-    contrast, expected_contrast = area.contrast(luma), area.contrast(expected[..., 0])
+    original = area.mean(overlay.reference @ TO_LUMA_CHROMA[0], SMOOTHING)
+    smoothed = area.mean(overlay.image, SMOOTHING)
+    image = cv2.transform(smoothed, TO_LUMA_CHROMA)
+    luma, original_contrast = image[..., 0], area.contrast(original)
+    contrast = area.contrast(luma)
+    recoloured = _recoloured(overlay.reference, smoothed, area, np.minimum(contrast, original_contrast))
+    expected = cv2.transform(recoloured, TO_LUMA_CHROMA)
+    error, expected_contrast = image - expected, area.contrast(expected[..., 0])
     tolerated = CONTRAST_TOLERANCE**2 * np.minimum(contrast, expected_contrast)
     chroma_error = (area.mean(error, WINDOW)[..., 1:] ** 2).sum(axis=2)
     excess = np.maximum(
@@ -67,7 +79,7 @@ def find_differences(overlay: Overlay) -> Differences:
         chroma_error / (CHROMA_TOLERANCE**2 + tolerated),
     )
     changed = _regions(np.where(shared, excess, 0)) & shared
-    textured = shared & (np.maximum(contrast, area.contrast(reference[..., 0])) > TEXTURE_MIN**2)
+    textured = shared & (np.maximum(contrast, original_contrast) > TEXTURE_MIN**2)
     agreeing = textured & ~changed
     return Differences(
         changed=changed,
@@ -98,30 +110,30 @@ class _Area:
         return found
 
 
-def _recoloured(reference: Array, image: Array, area: _Area) -> Array:
-    """Return the reference with the tone curve, colour mix and sharpness that most of the image has."""
-    luma, blue, red = np.moveaxis(reference / 128, 2, 0)
-    luma = luma - 1
-    soft = area.mean(luma, 1.5 * SMOOTHING) - luma
-    bends = [np.maximum(0, luma - knee) for knee in (-0.75, -0.4, 0, 0.4, 0.75)]
-    terms = np.stack([np.ones_like(luma), luma, blue, red, soft, blue * luma, red * luma, *bends], axis=2)
-    chosen = np.flatnonzero(area.mask)
-    if len(chosen) > FITTED_PIXELS_MAX:
-        chosen = np.random.default_rng(0).choice(chosen, FITTED_PIXELS_MAX)
-    known, wanted = terms.reshape(-1, terms.shape[2])[chosen], image.reshape(-1, 3)[chosen]
-    unchanged = np.zeros((terms.shape[2], 3))
-    unchanged[0, 0] = unchanged[1, 0] = unchanged[2, 1] = unchanged[3, 2] = 128
-    solution, weights = unchanged, np.ones(len(chosen))
+def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) -> Array:
+    """Return the smoothed reference with the tone curves, colour mix and sharpness that most of the image has."""
+    colours = reference / 128 - 1
+    bends = (np.maximum(0, colours - knee) for knee in TONE_KNEES)
+    tones = [area.mean(item, SMOOTHING) for item in (colours, *bends)]
+    luma = colours @ TO_LUMA_CHROMA[0]
+    smoothed = tones[0] @ TO_LUMA_CHROMA[0]
+    sharpness = [area.mean(luma, sigma) - smoothed for sigma in SHARPNESS_SIGMAS]
+    terms = np.dstack([*tones, *sharpness, np.ones_like(luma)])
+    # Plain areas count less, or a white page would outvote the words on it.
+    votes = (area.mask * np.minimum(contrast + 0.5, 25)).ravel().cumsum(dtype=np.float64)
+    chosen = np.searchsorted(votes, (np.arange(FITTED_PIXELS) + 0.5) * votes[-1] / FITTED_PIXELS)
+    known = terms.reshape(len(votes), -1)[chosen].astype(np.float64)
+    wanted = image.reshape(-1, 3)[chosen] - 128 * (known[:, :3] + 1)
+    tolerated = 1 + contrast.ravel()[chosen] / 100
+    weights = np.ones(FITTED_PIXELS)
     for _ in range(6):
         weighted = known.T * weights
-        damping = 1e-5 * (weights.sum() + 1) * np.eye(len(unchanged))
-        solution = unchanged + np.linalg.solve(
-            weighted @ known + damping, weighted @ (wanted - known @ unchanged)
-        )
-        error = ((wanted - known @ solution) ** 2).sum(axis=1)
+        damping = 1e-5 * weights.sum() * np.eye(known.shape[1])
+        solution = np.linalg.solve(weighted @ known + damping, weighted @ wanted)
+        error = ((wanted - known @ solution) ** 2).sum(axis=1) / tolerated
         weights = 1 / (1 + error / (4 * np.median(error) + 9))
-    expected: Array = terms @ solution.astype(np.float32)
-    return expected
+    expected: Array = 128 * (tones[0] + 1) + terms @ solution.astype(np.float32)
+    return expected.clip(0, 255)
 
 
 def _regions(excess: Array) -> Array:
@@ -141,4 +153,4 @@ def _mismatch(luma: Array, expected: Array, area: _Area, counted: Array) -> floa
     energy = area.mean(left**2 + right**2, sigma)
     weights = (1 / (energy + 25))[counted]
     differing = ((left - right) ** 2)[counted] @ weights
-    return float(np.sqrt(differing / ((left**2 + right**2)[counted] @ weights + 1e-6)))
+    return float(np.sqrt(differing / ((left**2 + right**2 + NOISE_LEVELS**2)[counted] @ weights)))

@@ -8,16 +8,15 @@ from typing import Final
 import cv2
 import numpy as np
 
-from .working_copy import Array, Placement, WorkingCopy, resized, to_pixels
+from .working_copy import Array, Placement, WorkingCopy, to_pixels
 
-SURROUNDINGS_SIDE: Final = 384
 ADDED_SHARE_MIN: Final = 0.08
 """Less of an image than this beyond the reference is an edge, whatever it shows."""
 
-PLAIN_SHARE_MIN: Final = 0.4
-"""A frame or a page has at least this share of pixels that are like all their neighbours."""
+PLAIN_SHARE_MIN: Final = 0.5
+"""A frame or a page has at least this share of its pixels in its two most common tones."""
 
-PLAIN_LEVELS: Final = 2
+TONE_LEVELS: Final = 9
 
 
 def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array, Array]]:
@@ -35,15 +34,14 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
 
     A photograph is not the same as a registered image that is only a part of it.
     """
-    luma = resized(image.luma, min(1.0, SURROUNDINGS_SIDE / max(image.luma.shape)))
+    luma = image.luma
     placed = placement @ _corners(0, 0, 1, 1)
     inside = np.zeros(luma.shape, np.uint8)
     cv2.fillConvexPoly(inside, np.rint((to_pixels(luma) @ placed)[:2].T).astype(np.int32), (1,))
-    outside = cv2.dilate(inside, np.ones((5, 5))) == 0
+    outside = cv2.dilate(inside, np.ones((7, 7))) == 0
     if outside.mean() < ADDED_SHARE_MIN:
         return
-    is_plain = cv2.morphologyEx(luma, cv2.MORPH_GRADIENT, np.ones((3, 3))) <= PLAIN_LEVELS
-    if is_plain[outside].mean() >= PLAIN_SHARE_MIN:
+    if _plain_share(luma[outside]) >= PLAIN_SHARE_MIN:
         return
     (left, top), (right, bottom) = placed[:2].min(axis=1).clip(0, 1), placed[:2].max(axis=1).clip(0, 1)
     for side in ((0, 0, 1, top), (0, bottom, 1, 1), (0, top, left, bottom), (right, top, 1, bottom)):
@@ -56,6 +54,14 @@ def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
     points = np.rint(corners[:2].clip(0, 1).T * size).astype(int)
     (left, top), (right, bottom) = points.min(axis=0).tolist(), points.max(axis=0).tolist()
     return left, top, right, bottom
+
+
+def _plain_share(luma: Array) -> float:
+    counts = np.bincount(luma, minlength=256)
+    for _ in range(2):
+        tone = int(np.convolve(counts, np.ones(TONE_LEVELS), "valid").argmax())
+        counts[tone : tone + TONE_LEVELS] = 0
+    return float(1 - counts.sum() / len(luma))
 
 
 def _corners(left: float, top: float, right: float, bottom: float) -> Array:

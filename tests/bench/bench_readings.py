@@ -25,6 +25,7 @@ from bench_looks import Images, bits, render
 from numpy.typing import NDArray
 from PIL import Image, ImageDraw, ImageFont, ImageOps
 
+from facechain.media.matching.comparison import compare
 from facechain.media.pixels.image import Pixels
 from facechain.media.pixels.perceptual import MATCH_DISTANCE
 from facechain.media.pixels.query_transforms import READING_DISTANCE, Reading, read_again
@@ -97,7 +98,7 @@ COPIES: Final[Mapping[str, Change]] = {
 }
 
 
-def _pixels(picture: Image.Image) -> Pixels:
+def pixels_of(picture: Image.Image) -> Pixels:
     return Pixels(width=picture.width, height=picture.height, rgb=picture.tobytes(), media_type="")
 
 
@@ -107,11 +108,12 @@ def _saved(picture: Image.Image) -> Image.Image:
     return Image.open(buffer).convert("RGB")
 
 
-def _copies(images: Images, change: Change) -> Iterator[tuple[Reading, ...]]:
+def changed_copies(images: Images, change: Change) -> Iterator[Image.Image]:
+    """Yield each face enlarged, changed and saved."""
     random = np.random.default_rng(5)
     for image in images:
         enlarged = Image.fromarray(image).resize((SIDE, SIDE), Image.Resampling.BICUBIC)
-        yield read_again(_pixels(_saved(change(enlarged, random))))
+        yield _saved(change(enlarged, random))
 
 
 def _apart(readings: tuple[Reading, ...], registered: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -123,12 +125,17 @@ def _apart(readings: tuple[Reading, ...], registered: NDArray[np.float32]) -> ND
 
 
 def find_copies(images: Images, change: Change) -> dict[str, float]:
-    """Return how many copies are found, by the picture as it is and by all readings, at each threshold."""
+    """Return how many copies are found, by the picture as it is and by all readings, at each threshold.
+
+    `same`, `changed` and `different` are what the comparison makes of those that are found.
+    """
     looks = bits(images).astype(np.float32)
     found: Counter[str] = Counter()
-    for number, readings in enumerate(_copies(images, change)):
-        apart = _apart(readings, looks[number : number + 1])[:, 0]
+    for number, copy in enumerate(map(pixels_of, changed_copies(images, change))):
+        apart = _apart(read_again(copy), looks[number : number + 1])[:, 0]
         others = apart[1:].min()
+        if apart[0] <= MATCH_DISTANCE or others <= READING_DISTANCE:
+            found[compare(copy, pixels_of(Image.fromarray(images[number]))).outcome.value] += 1
         found["as it is"] += int(apart[0] <= MATCH_DISTANCE)
         for threshold in STRICTER:
             found[str(threshold)] += int(apart[0] <= MATCH_DISTANCE or others <= threshold)
@@ -158,8 +165,9 @@ def measure(images: Images, people: NDArray[np.str_], *, registered: int, copies
     """Register the first images, and ask about changed copies of them and about all others."""
     own, strangers = images[:registered], images[registered:]
     asked = people[registered:].tolist()
-    same = (read_again(_pixels(Image.fromarray(image))) for image in strangers)
-    on_pages = _copies(strangers[:copies], COPIES["on a white page with text"])
+    same = (read_again(pixels_of(Image.fromarray(image))) for image in strangers)
+    pages = changed_copies(strangers[:copies], COPIES["on a white page with text"])
+    on_pages = (read_again(pixels_of(page)) for page in pages)
     return {
         "threshold": READING_DISTANCE,
         "strangers": match_strangers(own, people[:registered], zip(asked, same, strict=True)),
