@@ -353,6 +353,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "read_pem": "media.marks.marker_files:read_pem",
     },
     "cli.header_chain": {"ProofClient": "NodeApi"},
+    "cli.registry.headers": {"check_network": "node.client.auditing.header_chain:check_network"},
     "cli.printed.audit_file": {"JSON_START": "cli.printed.earlier_answers:JSON_START"},
     "cli.marks.mark": {
         "FOUND": "media.marks.marked_files:FOUND",
