@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import io
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from ....media.marks.facts.trust import NO_TRUST, TrustLists
 from ..base.errors import ClientError
 
 if TYPE_CHECKING:
     from ....consensus.records import Record
     from ....consensus.statement import BatchHeader
-    from ....media.marks.facts.trust import TrustLists
     from ....media.marks.trustmark_reader import TrustMarkReader
     from ..base.api import NodeApi
 
@@ -54,13 +54,15 @@ async def look_at_images(
     header: BatchHeader,
     *,
     folder: Path | None,
-    trust: TrustLists,
+    roots: bytes = b"",
+    trust: TrustLists = NO_TRUST,
     trustmarks: TrustMarkReader,
 ) -> AsyncIterator[LookedAt]:
-    """Yield what each of these images carries; those that cannot be had are left out."""
+    """Yield what each of these images carries; those that cannot be had are left out. `roots` are trusted beside `trust`."""
     from ....consensus.base.hashing import sha256
     from ..base.threads import in_thread
 
+    trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
     for record in records:
         data = own.get(record.pixel_hash)
