@@ -29,6 +29,8 @@ CONTRAST_TOLERANCE: Final = 0.45
 TEXTURE_MIN: Final = 1.0
 """Local contrast, in levels, from which an area says something about the image."""
 
+CONTRAST_KEPT_MIN: Final = 0.25
+
 NOISE_LEVELS: Final = 1.5
 """Detail fainter than this is lost in any re-encoding."""
 
@@ -80,7 +82,8 @@ def find_differences(overlay: Overlay) -> Differences:
     )
     changed = _regions(np.where(shared, excess, 0)) & shared
     textured = shared & (np.maximum(contrast, original_contrast) > TEXTURE_MIN**2)
-    agreeing = textured & ~changed
+    # A fitted tone curve can flatten any reference, so an area that has lost its contrast confirms nothing.
+    agreeing = textured & ~changed & (contrast >= CONTRAST_KEPT_MIN**2 * original_contrast)
     return Differences(
         changed=changed,
         changed_share=float(changed.sum() / max(1, shared.sum())),

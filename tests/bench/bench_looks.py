@@ -11,6 +11,7 @@ import argparse
 import io
 import json
 import sys
+from collections import Counter
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -21,12 +22,15 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
+from facechain.media.matching.comparison import compare
+from facechain.media.pixels.image import Pixels
 from facechain.media.pixels.perceptual import MATCH_DISTANCE, perceptual_hashes
 
 Images = NDArray[np.uint8]
 QUANTILES: Final = (0.0, 0.0001, 0.001, 0.01, 0.1, 0.5)
 THRESHOLDS: Final = (8, 16, 24, 32, 40, 48, 56, 64, 72)
 ALTERED_MAX: Final = 1_000
+COMPARED_MAX: Final = 200
 
 
 def render(count: int, seed: int) -> Images:
@@ -116,6 +120,15 @@ ALTERATIONS: Final[Mapping[str, Callable[[Images], Images]]] = {
 }
 
 
+def outcomes(copies: Images, originals: Images) -> Counter[str]:
+    """Count what the comparison makes of copies."""
+
+    def pixels(image: Images) -> Pixels:
+        return Pixels(width=image.shape[1], height=image.shape[0], rgb=image.tobytes(), media_type="")
+
+    return Counter(compare(*map(pixels, pair)).outcome.value for pair in zip(copies, originals, strict=True))
+
+
 def measure(images: Images, others: Images) -> dict[str, Any]:
     """Compare registered images with one another, with others of the same source, and with altered copies."""
     registered, queries = bits(images), bits(others)
@@ -140,6 +153,7 @@ def measure(images: Images, others: Images) -> dict[str, Any]:
                 "q99": int(np.quantile(found, 0.99)),
                 "most": int(found.max()),
                 "recognised": float((found <= MATCH_DISTANCE).mean()),
+                "compared": outcomes(ALTERATIONS[name](images[:COMPARED_MAX]), images[:COMPARED_MAX]),
             }
             for name, found in altered.items()
         },

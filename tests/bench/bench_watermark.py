@@ -24,6 +24,7 @@ from PIL import Image, ImageDraw, ImageFont
 from scipy import ndimage
 
 from facechain.media.errors import MarkError
+from facechain.media.matching.comparison import Outcome, compare
 from facechain.media.pixels.image import Pixels
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
@@ -129,6 +130,7 @@ def measure(pictures: Sequence[Image.Image]) -> dict[str, Any]:
     setting: list[float] = []
     reading: dict[str, list[float]] = {name: [] for name in (*CHANGES, "none")}
     kept = dict.fromkeys(CHANGES, 0)
+    compared = {outcome: dict.fromkeys(CHANGES, 0) for outcome in Outcome}
     likeness: list[tuple[float, float]] = []
     claims = refused = 0
     for picture in pictures:
@@ -144,12 +146,15 @@ def measure(pictures: Sequence[Image.Image]) -> dict[str, Any]:
         for name, change in CHANGES.items():
             copy = _pixels(change(after))
             found = _timed(lambda copy=copy: read(copy), reading[name])
-            kept[name] += found is not None and found.code == CODE
+            if found is not None and found.code == CODE:
+                kept[name] += 1
+                compared[compare(copy, marked).outcome][name] += 1
     ratios, similarities = zip(*likeness, strict=True)
     return {
         "pictures": len(pictures),
         "refused": refused,
         "read": kept,
+        "compared": compared,
         "least_psnr": round(min(ratios), 1),
         "median_psnr": round(float(np.median(ratios)), 1),
         "least_ssim": round(min(similarities), 3),

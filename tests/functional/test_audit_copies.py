@@ -145,3 +145,23 @@ def test_a_node_of_the_first_release_is_asked_about_one_reading_after_another(
     assert found.image == read_image(data, "image")
     assert found.image is not None
     assert found.image.pixels is None
+
+
+class PartlySearchingNode(NodeApi):
+    """Answers as a node of commit a9bab1c does when the original is beyond its first 2 million images."""
+
+    async def get(self, path: str, query: Any = None) -> Any:
+        answer = await super().get(path, query)
+        return answer | {"complete": False, "matches": []} if path.startswith("/v1/looks/") else answer
+
+
+def test_an_incomplete_search_cannot_tell(
+    keeper: ApiThread, tmp_path: Path, capsys: Capture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    output(capsys, *submit(images(tmp_path / "faces", 2)))
+    data = coded(ImageOps.mirror(Image.open(io.BytesIO(make_picture(1).data))), "PNG")
+    monkeypatch.setattr("facechain.node.client.asynchronous.NodeApi", PartlySearchingNode)
+    with NodeClient(keeper.url, network=keeper.genesis.network_id.hex()) as client:
+        found = client.audit(data)
+    assert found.result == "cannot-tell"
+    assert "search" in found.judgement.headline

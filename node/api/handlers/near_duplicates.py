@@ -70,7 +70,7 @@ async def compare_registered(
         data = None if context.objects is None else context.objects.get(file_hash)
         return compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
-    return await context.reader.run(work)
+    return await context.uploads.work(work)
 
 
 def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:

@@ -1,0 +1,157 @@
+"""Copies are the same image, edits are found where they are, and other images are different."""
+
+import io
+from dataclasses import dataclass
+
+import numpy as np
+import pytest
+from PIL import Image, ImageDraw, ImageEnhance, ImageFont, ImageOps
+
+from facechain.media.matching.candidates import choose
+from facechain.media.matching.chance import describe_false_match_chance, false_match_chance
+from facechain.media.matching.comparison import Box, Comparison, Outcome, compare, compare_file
+from facechain.media.pixels.image import Pixels
+from support.pictures import make_picture
+
+
+def scene(seed: int, size: tuple[int, int] = (320, 240)) -> Image.Image:
+    """Return coloured detail at several scales, as a photograph has."""
+    random = np.random.default_rng(seed)
+    layers = (Image.fromarray(random.integers(0, 256, (side, side, 3), np.uint8)) for side in (5, 16, 48))
+    samples = np.mean([np.asarray(layer.resize(size, Image.Resampling.BICUBIC)) for layer in layers], axis=0)
+    return Image.fromarray(samples.astype(np.uint8))
+
+
+def pixels(image: Image.Image) -> Pixels:
+    return Pixels(width=image.width, height=image.height, rgb=image.tobytes(), media_type="")
+
+
+def compared(image: Image.Image, reference: Image.Image) -> Comparison:
+    file = io.BytesIO()
+    image.save(file, "JPEG", quality=80)
+    return compare(pixels(Image.open(file).convert("RGB")), pixels(reference))
+
+
+def edges(box: Box) -> tuple[int, int, int, int]:
+    return box.left, box.top, box.left + box.width, box.top + box.height
+
+
+def on_a_page(image: Image.Image) -> Image.Image:
+    page = Image.new("RGB", (700, 500), "white")
+    for line in range(10, 500, 24):
+        ImageDraw.Draw(page).text(
+            (10, line), "Nobody knows who took it. " * 4, "black", ImageFont.load_default(16)
+        )
+    page.paste(image, (150, 120))
+    return page
+
+
+COPIES = {
+    "halved": lambda image: image.reduce(2),
+    "enlarged to 5 megapixels": lambda image: image.resize((2560, 1920)),
+    "cropped by 25% a side": lambda image: image.crop((80, 60, 240, 180)),
+    "cropped and mirrored": lambda image: ImageOps.mirror(image.crop((60, 0, 320, 200))),
+    "turned": lambda image: image.transpose(Image.Transpose.ROTATE_90),
+    "tilted": lambda image: image.rotate(6, Image.Resampling.BICUBIC),
+    "framed": lambda image: ImageOps.expand(image, 40, "black"),
+    "on a page": on_a_page,
+    "brighter": lambda image: ImageEnhance.Brightness(image).enhance(1.4),
+    "grey": lambda image: image.convert("L"),
+}
+
+
+@pytest.mark.parametrize("change", COPIES)
+def test_a_copy_is_the_same_image(change: str) -> None:
+    found = compared(COPIES[change](scene(1)), scene(1))
+    assert (found.outcome, found.regions, found.is_mirrored) == (Outcome.SAME, (), "mirrored" in change)
+    assert found.rotation_degrees == pytest.approx({"turned": -90, "tilted": -6}.get(change, 0), abs=0.5)
+
+
+def test_images_of_32_pixels_are_told_apart() -> None:
+    small, other = (Image.open(io.BytesIO(make_picture(number).data)) for number in (1, 2))
+    copy = small.resize((256, 256), Image.Resampling.BICUBIC).crop((24, 16, 240, 230))
+    assert compared(copy, small).outcome is Outcome.SAME
+    assert compared(copy, other).outcome is Outcome.DIFFERENT
+
+
+def test_an_edit_is_boxed_in_the_coordinates_of_both_images() -> None:
+    edited = scene(1)
+    edited.paste(ImageOps.invert(scene(1)).crop((200, 60, 260, 110)), (200, 60))
+    found = compared(ImageOps.mirror(edited.crop((20, 10, 320, 240))).resize((600, 460)), scene(1))
+    assert found.outcome is Outcome.CHANGED
+    (region,) = found.regions
+    assert edges(region.reference) == pytest.approx((200, 60, 260, 110), abs=6)
+    assert edges(region.image) == pytest.approx((120, 100, 240, 200), abs=12)
+    assert found.as_json()["regions"][0]["image"]["left"] == region.image.left
+
+
+def test_cards_that_differ_in_one_letter_are_not_the_same() -> None:
+    cards = [scene(3), scene(3)]
+    for card, name in zip(cards, ("Hans", "Hens"), strict=True):
+        card.paste("white", (0, 170, 320, 240))
+        ImageDraw.Draw(card).text((20, 190), name, "black", ImageFont.load_default(24))
+    assert compared(*cards).outcome is Outcome.CHANGED
+
+
+def test_a_photograph_is_not_the_same_as_a_part_of_it() -> None:
+    found = compared(scene(1), scene(1).crop((0, 0, 200, 240)))
+    assert found.outcome is Outcome.CHANGED
+    assert edges(found.regions[0].image) == pytest.approx((200, 0, 320, 240), abs=3)
+
+
+@pytest.mark.parametrize(
+    "other",
+    [
+        scene(2),
+        Image.new("RGB", (320, 240), "grey"),
+        scene(2, (1, 1)),
+        scene(2, (2000, 2)),
+        scene(2, (3, 900)),
+    ],
+    ids=["another", "plain", "one pixel", "a row", "a column"],
+)
+def test_another_image_is_different(other: Image.Image) -> None:
+    assert compared(other, scene(1)).outcome is Outcome.DIFFERENT
+    assert compared(scene(1), other).outcome is Outcome.DIFFERENT
+
+
+def test_only_the_registered_file_is_a_reference() -> None:
+    one, two = make_picture(1), make_picture(2)
+    image = pixels(Image.open(io.BytesIO(one.data)))
+    hashes = {"file_hash": one.file_hash, "pixel_hash": one.pixel_hash}
+    assert compare_file(image, one.data, **hashes).outcome is Outcome.SAME
+    assert compare_file(image, None, **hashes) is None
+    assert compare_file(image, two.data, **hashes) is None
+    assert compare_file(image, one.data, **hashes | {"pixel_hash": two.pixel_hash}) is None
+
+
+@dataclass
+class Nominee:
+    pixel_hash: bytes
+    height: int
+    comparison: Comparison | None
+
+
+async def test_a_nearer_stranger_and_a_later_copy_do_not_hide_the_original() -> None:
+    def nominee(name: bytes, height: int, outcome: Outcome | None) -> Nominee:
+        return Nominee(
+            name, height, outcome and Comparison(outcome=outcome, image_size=(1, 1), reference_size=(1, 1))
+        )
+
+    async def examine(item: Nominee) -> Nominee:
+        return item
+
+    strangers = [nominee(b"stranger", 1, Outcome.DIFFERENT)] * 20
+    unseen, edited = nominee(b"unseen", 2, None), nominee(b"edited", 3, Outcome.CHANGED)
+    later, original = nominee(b"later", 9, Outcome.SAME), nominee(b"original", 5, Outcome.SAME)
+    assert await choose([*strangers, unseen, edited, later, original], examine) is original
+    assert await choose([*strangers, unseen, edited], examine) is edited
+    assert await choose([*strangers, unseen], examine) is unseen
+    assert await choose(strangers, examine) is None
+
+
+def test_the_chance_of_a_false_match_grows_with_the_chain() -> None:
+    assert false_match_chance(0) == 0
+    assert false_match_chance(1_000) < false_match_chance(10**7) < false_match_chance(10**8) < 1
+    assert f"{false_match_chance(10**7):.0%} of queries" in describe_false_match_chance(10**7)
+    assert "Among 1,000 registered images" in describe_false_match_chance(1_000)
