@@ -55,7 +55,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
     return SignalResult(
         layer=Signal.MANIFEST,
         finding=finding,
-        text=f"{who} signed that it is {what} ({', '.join(manifest.sources)}); {caveat or 'it is unchanged since'}",
+        text=f"{who} signed that it is {what} ({', '.join(manifest.sources) or step.camera}); {caveat or 'it is unchanged since'}",
         sure=_confidence(manifest),
         headline=headline,
         note=f"In its Content Credentials, {who} states that it is {what}{'; ' if caveat else ''}{caveat}.",

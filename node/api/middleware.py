@@ -36,7 +36,7 @@ OPEN_PATHS: Final = frozenset({"/healthz"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
     {
-        *("/audit", "/detect", "/v1/evidence", "/v1/look-ups"),
+        *("/audit", "/detect", "/v1/detect", "/v1/evidence", "/v1/look-ups"),
         *("/v1/matches/byBinding", "/v1/matches/byContent"),
     }
 )
