@@ -19,7 +19,7 @@ from .options import gathered
 
 if TYPE_CHECKING:
     from ...media.marks.manifest import Origin
-    from ...media.marks.marker import Marker
+    from ...media.marks.marker import Marker, MarkOptions
     from ...media.marks.watermarking import Watermarks
     from ...node.settings.data_dir import DataDir
 
@@ -68,7 +68,11 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
 
 @contextmanager
 def open_marker(
-    options: MarkSigner, origin: Origin, data_dir: DataDir, watermarks: Watermarks | None = None
+    options: MarkSigner,
+    origin: Origin,
+    data_dir: DataDir,
+    watermarks: Watermarks | None = None,
+    marking: MarkOptions | None = None,
 ) -> Iterator[Marker]:
     """Check the certificate and its key, and return what marks pictures; `watermarks` are those that it sets and names.
 
@@ -92,6 +96,7 @@ def open_marker(
         time_stamp_url=options.time_stamp,
         origin=origin,
         watermarks=watermarks,
+        options=marking,
         read_key_file=lambda path: read_private_file(path, max_bytes=marker_files.FILE_BYTES_MAX),
     ) as marker:
         yield marker

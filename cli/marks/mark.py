@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     epilog=examples(
         "facechain mark face.png --out marked/",
         "facechain mark faces/ --out marked/ --author alice",
-        "facechain mark faces/ --out marked/ --watermark",
+        "facechain mark faces/ --out marked/ --watermark --remove-prompts",
+        "facechain mark inpainted.jpg --out marked/ --source-type composite",
         "facechain mark faces/ --out marked/ --certificate chain.pem --certificate-key key.pem "
         "--time-stamp http://tsa.example",
     ),
@@ -58,6 +59,17 @@ if TYPE_CHECKING:
     "Hide a number in the pixels, too, that leads to the registration when the manifest is gone: in facechain's own way, or "
     "as a TrustMark by Adobe."
 )
+@click.option(
+    "--source-type",
+    type=click.Choice(["generated", "composite"]),
+    help="How the images were made: by a generator, or as a composite with generated parts, such as an edited photograph. "
+    "A more exact type in a file stays.  [default: generated, and images that say otherwise are refused]",
+)
+@click.option(
+    "--remove-prompts",
+    is_flag=True,
+    help="Remove the generator's prompts and workflows from the copies. Labels and copyright notices stay.",
+)
 @mark_signer_options
 @data_dir_option
 @json_option
@@ -69,6 +81,8 @@ def mark(
     network: str | None,
     generator: str | None,
     watermark: WatermarkChoice,
+    source_type: str | None,
+    remove_prompts: bool,
     mark_signer: MarkSigner,
     data_dir: DataDir,
     as_json: bool,
@@ -80,14 +94,19 @@ def mark(
     """
     from ...media.marks.manifest import Origin
     from ...media.marks.marked_files import mark_files
+    from ...media.marks.marker import MarkOptions
+    from ...media.marks.source_field import SourceType
 
     origin = Origin(
         network=trusted_network(network, data_dir),
         author=None if author is None else public_key(data_dir, author),
         generator=None if generator is None else _digest(generator),
     )
+    options = MarkOptions(
+        source_type=None if source_type is None else SourceType(source_type), remove_prompts=remove_prompts
+    )
     watermarks = watermark.open()
-    with open_marker(mark_signer, origin, data_dir, watermarks) as marker, bars() as progress:
+    with open_marker(mark_signer, origin, data_dir, watermarks, options) as marker, bars() as progress:
         report = mark_files(
             pictures,
             out,
@@ -101,8 +120,14 @@ def mark(
 
 def _print(report: MarkReport, *, as_json: bool) -> None:
     """Print what was written, and end with the error of the first file that failed."""
-    rows = [{"picture": file.source, "copy": str(file.copy), "result": file.result} for file in report.files]
+    rows = [
+        {"picture": file.source, "copy": str(file.copy), "result": file.result, "notes": list(file.notes)}
+        for file in report.files
+    ]
     emit(rows, as_json=as_json, lines=[f"{row['result']}  {row['copy']}" for row in rows])
+    for file in report.files:
+        for note in file.notes:
+            say(f"note: {file.copy}: {note}")
     problems = [_named(failure.source, failure.error) for failure in report.failed]
     for problem in problems[1:]:
         say(f"error: {problem}")

@@ -14,7 +14,9 @@ from typing import Final
 
 from .chunks import Chunk, png_chunks
 
-TEXT_CHUNKS: Final = frozenset({b"tEXt", b"zTXt", b"iTXt"})
+TEXT_CHUNKS: Final = frozenset({b"tEXt", b"zTXt", b"iTXt", b"comf"})
+"""ComfyUI writes `comf`, in the layout of tEXt, into animations."""
+
 INFLATED_BYTES_MAX: Final = 2**24
 """Of all compressed text in one file together."""
 

@@ -9,11 +9,19 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from .manifest import Origin
     from .marked_files import mark_files
+    from .marker import MarkOptions
     from .marker_files import open_marker
+    from .source_field import SourceType
 
-__all__ = ("Origin", "mark_files", "open_marker")
+__all__ = ("MarkOptions", "Origin", "SourceType", "mark_files", "open_marker")
 
-_MODULES: Final = {"Origin": "manifest", "mark_files": "marked_files", "open_marker": "marker_files"}
+_MODULES: Final = {
+    "MarkOptions": "marker",
+    "Origin": "manifest",
+    "SourceType": "source_field",
+    "mark_files": "marked_files",
+    "open_marker": "marker_files",
+}
 
 
 def __getattr__(name: str) -> object:

@@ -66,19 +66,24 @@ def describe_registration(
 
 
 def define_manifest(
-    pixels: Pixels, registration: dict[str, str], *, has_earlier: bool, file: bytes | None = None
+    pixels: Pixels,
+    registration: dict[str, str],
+    *,
+    has_earlier: bool,
+    file: bytes | None = None,
+    source: str = TRAINED,
 ) -> dict[str, Any]:
     """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`.
 
-    `file`: the bytes into which the manifest will be put.
+    `file`: the bytes into which the manifest will be put. `source`: the address of its Digital Source Type.
     """
     from ... import __version__
 
-    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": TRAINED}]
+    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source}]
     if has_earlier:  # somebody else told of its making; this one adds to the words, not to the picture
         actions = [
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
-            {"action": "c2pa.edited.metadata", "digitalSourceType": TRAINED},
+            {"action": "c2pa.edited.metadata", "digitalSourceType": source},
         ]
     if WATERMARK in registration:  # unbound: its algorithm is not in C2PA's list
         actions.append({"action": "c2pa.watermarked.unbound"})

@@ -37,6 +37,8 @@ class MarkedFile:
     copy: Path
     result: str
     """`MARKED`, or `FOUND` where an earlier run wrote the copy."""
+    notes: tuple[str, ...] = ()
+    """What could not be kept; known only to the run that writes the copy."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,8 +125,8 @@ class _Output:
     def write(self, image: FoundImage) -> MarkedFile:
         """Write the copy of an image, or find the one that is there."""
         data, target = image.read(), self._folder / image.output_name
-        is_new = not os.path.lexists(target) and self._create(image.output_name, data)
-        if not is_new and not self._is_copy(target, data):
+        notes = None if os.path.lexists(target) else self._create(image.output_name, data)
+        if notes is None and not self._is_copy(target, data):
             other = self._sources.get(target)
             raise TargetExistsError(
                 f"{target} exists and is not this mark of this image"
@@ -133,28 +135,30 @@ class _Output:
                 hint="choose another --out" if other is None else "rename one, or mark it with another --out",
             )
         self._sources.setdefault(target, image.name)
-        return MarkedFile(source=image.name, copy=target, result=MARKED if is_new else FOUND)
+        return MarkedFile(
+            source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
+        )
 
-    def _create(self, name: str, data: bytes) -> bool:
-        """Mark an image and write it; False when another process has taken the name meanwhile."""
+    def _create(self, name: str, data: bytes) -> tuple[str, ...] | None:
+        """Mark an image, write it and return the notes on it; None when another process has taken the name meanwhile."""
         if name not in self._numbers:
             self.draw_numbers([name])
         if self._has_watermarks and name not in self._numbers:
-            return False
+            return None
         seed, number = self._numbers.pop(name, (None, 0))
-        marked = self._marker(data, None if seed is None else watermark_code(seed, number), seed=seed)
+        marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
         target = self._folder / name
         with self._locked():
             if os.path.lexists(target):
-                return False
+                return None
             try:
-                write_atomically(target, lambda path: path.write_bytes(marked))
+                write_atomically(target, lambda path: path.write_bytes(marked.data))
             except (FileExistsError, NotADirectoryError) as error:
                 raise TargetExistsError(
                     f"{target} cannot be written, because a file has the name of its folder",
                     hint="choose another --out",
                 ) from error
-        return True
+        return marked.notes
 
     def _is_copy(self, target: Path, data: bytes) -> bool:
         """Tell whether a file is the marked copy of an image; it has its number from the run that wrote it."""

@@ -1,6 +1,6 @@
-"""Marks pictures as synthetic, in the name of one signer.
+"""Marks images as synthetic, in the name of one signer.
 
-Owns which pictures can be marked, and what counts as marked already: signing again would give other bytes. The pixels
+Owns which images can be marked, and what counts as marked already: signing again would give other bytes. The pixels
 stay as they are unless a watermark is asked for, and the manifests of others stay.
 """
 
@@ -8,74 +8,97 @@ from __future__ import annotations
 
 import io
 import json
-from typing import Final
+from dataclasses import dataclass
+from typing import Any, Final
 
 from ..errors import MarkError
-from ..files.formats import AVIF, GIF, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
+from ..files.formats import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
+from ..metadata.multi_picture import realign, with_index_of
 from ..pixels.image import Pixels, decode_image
+from ..reencoding.written import Written
+from ..watermark.reading import read_in_file
 from .manifest import EARLIER, REGISTRATION, SEED, UNMARKED, Origin, define_manifest, describe_registration
+from .manifest_store import ACTIONS, maps_in
+from .prompts import PromptRemoval
 from .signing import Signer
-from .source_field import add_source
+from .source_field import SourceType, choose_source, with_source
 from .stores import Store, open_context, read_store
-from .watermarked_file import watermark_file
+from .watermarked_file import add_watermark
 from .watermarking import OWN, Watermarks
 
 MARKABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF)
+SIGNING_ATTEMPTS: Final = 3
+MANIFESTS_REMOVED: Final = (
+    "Its earlier C2PA manifests were removed, because they may hold a prompt or workflow."
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkOptions:
+    """What a user decides about all images of one marker."""
+
+    source_type: SourceType | None = None
+    """None: generated, unless the file is more exact. `COMPOSITE` also admits a photograph."""
+    remove_prompts: bool = False
 
 
 class Marker:
     """See the module. It can be called as a function from an unmarked file to a marked one."""
 
-    def __init__(self, signer: Signer, origin: Origin, watermarks: Watermarks = OWN) -> None:
+    def __init__(
+        self, signer: Signer, origin: Origin, watermarks: Watermarks = OWN, options: MarkOptions | None = None
+    ) -> None:
         self._signer = signer
         self._origin = origin
         self._watermarks = watermarks
+        self._options = options or MarkOptions()
         self._context = open_context(time_stamp_url=signer.time_stamp_url)
 
     def __call__(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> bytes:
-        """Return a picture with the mark; one that has it already comes back as it is.
+        """Return the file that `mark` makes."""
+        return self.mark(data, watermark, seed=seed).data
+
+    def mark(self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None) -> Written:
+        """Return an image with the mark, and notes on what could not be kept; one that has it comes back as it is.
 
         `watermark`: 8 bytes to set in the pixels before they are described.
         `seed`: the seed of those bytes, for the manifest. Anybody can read it there, so never pass a generator's.
 
         Raises:
             MarkError: no file of this format can be marked, or it says that it was made otherwise.
-            ImageRejected: the picture could not be registered.
+            ImageRejected: the image could not be registered.
         """
-        import c2pa
-
-        found = format_of(data)
-        if found is GIF and watermark is not None:
-            raise MarkError(
-                "a watermark cannot be set in a GIF, which has only 256 colours",
-                hint="mark it without a watermark, or convert it to PNG or WebP",
-            )
-        if found not in (*MARKABLE, GIF):
-            raise MarkError(
-                "a file that cannot be marked",
-                expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
-                got=describe_bytes(data) if found is None else found.name,
-            )
+        found = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
-        registration = self._describe(data, pixels, watermark or self._watermarks.read(pixels))
+        source = choose_source(data, self._options.source_type)
+        present = read_in_file(data, pixels, self._watermarks.read)
         earlier = read_store(data, self._context)
-        if earlier is not None and self._is_own(earlier, registration, is_marked=True):
-            return data
-        finished = data
-        if watermark is not None:
-            finished = watermark_file(data, watermark, self._watermarks)
-            pixels = decode_image(finished)
-            registration = self._describe(data, pixels, watermark, seed)
-        finished = add_source(finished)
-        definition = define_manifest(pixels, registration, has_earlier=earlier is not None, file=finished)
-        with c2pa.Builder(definition, context=self._context) as builder:
-            if earlier is not None:
-                ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
-                builder.add_ingredient(ingredient, found.media_type, io.BytesIO(data))
-            marked = self._signer.sign(builder, found.media_type, finished)
+        registration = self._describe(data, pixels, watermark or present)
+        if (
+            earlier
+            and self._is_own(earlier, registration, is_marked=True)
+            and self._obeys(data, earlier, source)
+        ):
+            return Written(data=data)
+        removal = PromptRemoval(data) if self._options.remove_prompts else None
+        written = Written(data=data) if removal is None else removal.remove()
+        if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
+            earlier, written = None, written.noting(MANIFESTS_REMOVED)
+        if watermark is not None and watermark != present:
+            written = written.then(lambda file: add_watermark(file, watermark, self._watermarks))
+        if written.data is not data:
+            pixels = decode_image(written.data)
+        written = written.then(lambda file: with_source(file, source))
+        registration = self._describe(data, pixels, watermark or present, seed if watermark else None)
+        definition = define_manifest(
+            pixels, registration, has_earlier=earlier is not None, file=written.data, source=source
+        )
+        marked = self._sign(definition, found, written.data, parent=None if earlier is None else data)
         if decode_image(marked) != pixels:  # releases of the library have damaged TIFF files
-            raise MarkError("the marked picture", expected="the same pixels", got="others")
-        return marked
+            raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
+        if removal is not None:
+            removal.check_gone(marked)
+        return Written(data=marked, notes=written.notes)
 
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:
         """Tell whether `marked` is what this marker makes of `data`, but for the time and the signature."""
@@ -83,9 +106,13 @@ class Marker:
             store = read_store(marked, self._context)
         except MarkError:
             return False
-        pixels = decode_image(data if watermark is None else marked)
-        registration = self._describe(data, pixels, watermark)
-        return store is not None and self._is_own(store, registration, is_marked=marked == data)
+        keeps_pixels = watermark is None and not self._options.remove_prompts
+        registration = self._describe(data, decode_image(data if keeps_pixels else marked), watermark)
+        return (
+            store is not None
+            and self._is_own(store, registration, is_marked=marked == data)
+            and self._obeys(marked, store, choose_source(data, self._options.source_type))
+        )
 
     def watermark_of(self, marked: bytes) -> bytes | None:
         """Return the 8 bytes that a file's manifest names for this marker's kind of watermark."""
@@ -98,6 +125,39 @@ class Marker:
             )
         except (MarkError, StopIteration, KeyError, TypeError, ValueError):
             return None
+
+    def _obeys(self, marked: bytes, store: Store, source: str) -> bool:
+        """Tell whether a file that this signer has marked is as the options ask."""
+        actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
+        if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
+            return False
+        if not self._options.remove_prompts:
+            return True
+        removal = PromptRemoval(marked)
+        return removal.remove().data == marked and not removal.is_in_manifests(store)
+
+    def _sign(self, definition: dict[str, Any], found: Format, data: bytes, *, parent: bytes | None) -> bytes:
+        """Return a file with the manifest, which has that of `parent` as its ingredient.
+
+        The index of a JPEG with a gain map states lengths that the manifest changes, and the signature covers the index. Such
+        a file is signed again with the index that the first attempt has shown to be right.
+        """
+        import c2pa
+
+        indexed = data
+        for _ in range(SIGNING_ATTEMPTS):
+            with c2pa.Builder(definition, context=self._context) as builder:
+                if parent is not None:
+                    ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
+                    builder.add_ingredient(ingredient, found.media_type, io.BytesIO(parent))
+                marked = self._signer.sign(builder, found.media_type, indexed)
+            aligned = realign(marked, data)
+            if aligned == marked:
+                return marked
+            indexed = with_index_of(data, aligned)
+        raise MarkError(
+            "the index of its gain map or further images cannot be kept valid", hint="save it without them"
+        )
 
     def _describe(
         self, data: bytes, pixels: Pixels, watermark: bytes | None, seed: bytes | None = None
@@ -123,3 +183,19 @@ class Marker:
             and ("time" in signature) == (self._signer.time_stamp_url is not None)
             and expected.items() <= told.items()
         )
+
+
+def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
+    found = format_of(data)
+    if found is GIF and has_watermark:
+        raise MarkError(
+            "a watermark cannot be set in a GIF, which has only 256 colours",
+            hint="mark it without a watermark, or convert it to PNG or WebP",
+        )
+    if found is None or found not in (*MARKABLE, GIF):
+        raise MarkError(
+            "a file that cannot be marked",
+            expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
+            got=describe_bytes(data) if found is None else found.name,
+        )
+    return found

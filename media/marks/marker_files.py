@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from .manifest import Origin
-    from .marker import Marker
+    from .marker import Marker, MarkOptions
     from .watermarking import Watermarks
 
 FILE_BYTES_MAX: Final = 2**20
@@ -30,6 +30,7 @@ def open_marker(
     time_stamp_url: str | None = None,
     origin: Origin | None = None,
     watermarks: Watermarks | None = None,
+    options: MarkOptions | None = None,
     read_key_file: Callable[[Path], bytes] = read_pem,
 ) -> Iterator[Marker]:
     """Check a certificate chain and its key, and return a marker that signs with them.
@@ -41,6 +42,7 @@ def open_marker(
         time_stamp_url: RFC 3161 authority that stamps the time of each mark.
         origin: the network, author and generator that manifests name.
         watermarks: the kind of watermark; facechain's own by default.
+        options: the declared source type, and whether prompts are removed.
         read_key_file: reads `key`. The command passes a function that refuses a file open to other users.
 
     Raises:
@@ -58,4 +60,4 @@ def open_marker(
     certificates = read_certificates(read_pem(Path(certificate)), str(certificate))
     secret = None if key is None else read_key(read_key_file(Path(key)), certificates, str(key))
     with open_signer(certificates, key=secret, command=sign_command, time_stamp_url=time_stamp_url) as signer:
-        yield Marker(signer, origin or Origin(), watermarks or OWN)
+        yield Marker(signer, origin or Origin(), watermarks or OWN, options)

@@ -11,6 +11,7 @@ from ..errors import MarkError
 from ..files.formats import format_of
 from ..pixels.image import ImageRejected, decode_for_look, decode_image
 from ..watermark import read as read_watermark
+from ..watermark.reading import read_in_file
 from .facts import Certificate, ManifestFacts, Presence
 from .facts.reader import read_facts
 from .facts.trust import NO_TRUST, TrustLists
@@ -48,12 +49,15 @@ def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str |
     """Return an image's `watermark`, else its `trustmark`, in hex; `watermark_not_checked` says why neither was looked for."""
     found: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
     try:
-        pixels = decode_for_look(data) or decode_image(data)  # only the second says what is wrong
+        pixels = decode_image(data)
     except ImageRejected as error:
-        return found | {"watermark_not_checked": f"expected {error.expected}, got {error.got}"}
-    if (watermark := read_watermark(pixels)) is not None:
+        preview = decode_for_look(data)
+        if preview is None:
+            return found | {"watermark_not_checked": f"expected {error.expected}, got {error.got}"}
+        pixels = preview
+    if (watermark := read_in_file(data, pixels, read_watermark)) is not None:
         return found | {"watermark": watermark.code.hex()}
-    trustmark = trustmarks.read(pixels)
+    trustmark = read_in_file(data, pixels, trustmarks.read)
     return found | {"trustmark": None if trustmark is None else trustmark.hex()}
 
 

@@ -1,74 +1,152 @@
-"""A picture file with a watermark: coded anew in its own format, with what else it said.
+"""An image file with a watermark in each frame, and with everything else that it held.
 
-Owns how each format is saved. Lossy ones are saved so well that neither the picture nor the watermark suffers.
+Owns how a watermark, which is made for opaque RGB of 8 bits, gets into transparent, deep and animated images, and how much
+of it a lossy file must keep. How each format is written is for `media.reencoding`.
 """
 
 from __future__ import annotations
 
 import io
 from collections.abc import Mapping
-from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, Final
 
+import numpy as np
 from PIL import Image
 
-from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..pixels.image import AS_STORED, decode_image, is_lossy
-from ..pixels.picture import ORIENTATION, open_picture
-from .packets import put_packet
-from .source_type import read_packet
+from ..errors import MarkError
+from ..files.formats import Format
+from ..pixels.image import Pixels, decode_for_look, decode_image
+from ..pixels.samples import OPAQUE, RGBA, STRIP_PIXELS, Samples, flatten
+from ..pixels.scaling import reduced
+from ..reencoding.edits import Survival, encoded
+from ..reencoding.reencode import WRITERS, reencode
+from ..reencoding.written import Written
 from .watermarking import OWN, Watermarks
 
-SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType(
-    {
-        PNG: {},
-        JPEG: {"quality": 95, "subsampling": 0},
-        WEBP: {"quality": 95},
-        TIFF: {"compression": "tiff_adobe_deflate"},
-        AVIF: {"quality": 90, "subsampling": "4:4:4"},
-    }
-)
-"""Options of Pillow's."""
+SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
+"""The formats that can be written. No option is fixed for any of them: each file is written with its own."""
 
 COLOURED: Final = frozenset({"RGB", "RGBA"})
-"""Modes whose colour profile fits the pixels that are saved."""
+"""Pillow's modes for RGB. Nothing here asks for them; programs may."""
+
+GAINS: Final = (1.0, 1.5, 2.0)
+"""Transparent regions carry nothing of a watermark, so the others may have to carry more."""
+ALPHA_GAIN_MAX: Final = 4
+"""A translucent pixel shows only part of a change. It is changed at most this many times as much as an opaque one."""
+
+TRIAL_QUALITY: Final = 50
+"""A watermark is sturdy if it can still be read from a JPEG copy of this quality."""
+TRIAL_SCALE: Final = 0.9
+"""Of that copy. At the same size, a JPEG of that quality would be copied without further loss."""
+TRIAL_PIXELS: Final = 2**22
 
 
 def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = OWN) -> bytes:
-    """Return a file, of a format in `SAVING`, with a watermark; profile, EXIF and XMP stay.
+    """Return the file that `add_watermark` makes."""
+    decode_image(data)
+    return add_watermark(data, code, watermarks).data
+
+
+def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = OWN) -> Written:
+    """Return a file with a watermark that was read back from it, and notes on what could not be kept.
+
+    `decode_image` must have accepted the file.
 
     Raises:
-        MarkError: the picture cannot carry one.
-        ImageRejected: it could not be registered.
+        MarkError: the image cannot carry a watermark, or has one.
     """
-    found = format_of(data)
-    if found is None:
-        raise ValueError("expected a picture of a format that can be marked")
-    marked = watermarks.embed(decode_image(data), code)
-    options = {**SAVING[found], **_kept(data, found)}
-    if found is WEBP and not is_lossy(data):
-        options["lossless"] = True
-    file = io.BytesIO()
-    Image.frombytes("RGB", (marked.width, marked.height), marked.rgb).save(file, found.decoder, **options)
-    packet = read_packet(data)
-    return put_packet(file.getvalue(), packet) if packet else file.getvalue()
+    edit = _Watermarking(code, watermarks)
+    written = reencode(data, edit)
+    shown = decode_for_look(written.data)
+    if shown is None or watermarks.read(shown) != code:
+        raise MarkError(
+            "the watermark could not be read from the re-encoded file", hint="mark it without a watermark"
+        )
+    if not edit.frames_without:
+        return written
+    note = f"{edit.frames_without} of its later frames or pages cannot carry a watermark and have none."
+    return written.noting(note)
 
 
-def _kept(data: bytes, found: Format) -> dict[str, Any]:
-    """Return profile and EXIF as far as they are still true: pixels of some formats were turned when they were read."""
-    kept: dict[str, Any] = {}
-    with open_picture(data) as picture:
-        if picture.mode in COLOURED and picture.info.get("icc_profile"):
-            kept["icc_profile"] = picture.info["icc_profile"]
-        if found is TIFF:  # there, the tags of the file itself are EXIF
-            return kept
-        with suppress(Exception):  # damaged EXIF says nothing
-            exif = picture.getexif()
-            if found not in AS_STORED:
-                exif.pop(ORIENTATION, None)
-            if len(exif):
-                kept["exif"] = exif.tobytes()
-        if found is AVIF and picture.info.get("xmp"):
-            kept["xmp"] = picture.info["xmp"]
-    return kept
+class _Watermarking:
+    """The edit that adds a watermark to the frames of one file."""
+
+    def __init__(self, code: bytes, watermarks: Watermarks) -> None:
+        self._code = code
+        self._watermarks = watermarks
+        self._change: Samples | None = None
+        self.frames_without = 0
+
+    def apply(self, samples: Samples) -> Samples:
+        """Return a frame with the watermark. The previous frame's pattern is tried first: a new one would flicker."""
+        if self._change is not None and self._change.shape[:2] == samples.shape[:2]:
+            marked = _changed(samples, self._change)
+            if self._is_sturdy(_pixels_of(marked)):
+                return marked
+        try:
+            return self._embed(samples)
+        except MarkError:
+            if self._change is None:
+                raise
+            self.frames_without += 1
+            return samples
+
+    def survival(self, samples: Samples) -> Survival:
+        """Tell whether the watermark can be read, and whether it would outlast another lossy copy."""
+        pixels = _pixels_of(samples)
+        if self._watermarks.read(pixels) != self._code:
+            return Survival.LOST
+        return Survival.STURDY if self._is_sturdy(pixels) else Survival.WEAK
+
+    def _embed(self, samples: Samples) -> Samples:
+        flat = _pixels_of(samples)
+        change = np.subtract(
+            _array_of(self._watermarks.embed(flat, self._code)), _array_of(flat), dtype=np.int16
+        )
+        marked = _changed(samples, change)
+        if samples.shape[2] == RGBA:
+            for gain in GAINS:
+                stronger = change if gain == 1 else np.rint(np.float16(gain) * change).astype(np.int16)
+                marked = _changed(samples, stronger)
+                survival = self.survival(marked)
+                if survival is Survival.STURDY:
+                    break
+            if survival is Survival.LOST:
+                raise MarkError(
+                    "too little of the image is opaque to carry a watermark",
+                    hint="mark it without a watermark",
+                )
+            change = stronger
+        self._change = change
+        return marked
+
+    def _is_sturdy(self, pixels: Pixels) -> bool:
+        image = Image.fromarray(_array_of(reduced(pixels, TRIAL_PIXELS)))
+        smaller = image.resize((round(image.width * TRIAL_SCALE), round(image.height * TRIAL_SCALE)))
+        file = encoded(smaller, "JPEG", quality=TRIAL_QUALITY)
+        return self._watermarks.read(_pixels_of(np.asarray(Image.open(io.BytesIO(file))))) == self._code
+
+
+def _pixels_of(samples: Samples) -> Pixels:
+    return Pixels(
+        width=samples.shape[1], height=samples.shape[0], rgb=flatten(samples).tobytes(), media_type=""
+    )
+
+
+def _array_of(pixels: Pixels) -> Samples:
+    return np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+
+
+def _changed(samples: Samples, change: Samples) -> Samples:
+    """Return samples that show a change, which is given in levels of 8 bits. Alpha and hidden colours stay."""
+    found, full = samples.copy(), np.iinfo(samples.dtype).max
+    rows = max(1, STRIP_PIXELS // samples.shape[1])
+    for top in range(0, len(samples), rows):
+        strip = found[top : top + rows]
+        step = change[top : top + rows] * np.float32(full // OPAQUE)
+        if samples.shape[2] == RGBA:
+            alpha = strip[..., 3:] / np.float32(full)
+            step *= (alpha > 0) / np.maximum(alpha, 1 / ALPHA_GAIN_MAX)
+        strip[..., :3] = np.rint(strip[..., :3] + step).clip(0, full)
+    return found

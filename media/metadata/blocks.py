@@ -97,6 +97,23 @@ def find_packets(data: bytes) -> list[bytes]:
     return [block.content for block in find_blocks(data) if block.kind is Kind.XMP]
 
 
+def edit_blocks(data: bytes, kind: Kind, edit: Callable[[Block], bytes]) -> bytes:
+    """Return a file whose blocks of one kind have the content that `edit` returns; empty text is removed.
+
+    Of a block that was read in part, only the removal is possible. A change of extended XMP also
+    changes the main packet, so extensions have a pass of their own.
+    """
+    for is_extension in (False, True) if kind is Kind.XMP else (False,):
+        splices: list[Splice] = []
+        for block in find_blocks(data):
+            if block.kind is kind and block.is_extension == is_extension:
+                content = edit(block)
+                if content != block.content and (block.is_complete or not content):
+                    splices += block.replace(content)
+        data = apply_splices(data, splices)
+    return data
+
+
 def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
     """Return a file with these changes, and with the lengths and offsets that depend on them.
 

@@ -56,18 +56,15 @@ class AuditedImage:
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
         """Return facechain's watermark, else a TrustMark if there is a reader for those. This blocks."""
-        from ..pixels.image import decode_if_turned
-        from ..watermark import read
+        from ..watermark.reading import read, read_in_file
         from .lookup import Watermark
 
         if self.pixels is None:
             return None
-        found = read(self.pixels)
-        if found is None and self.shown is not None and (turned := decode_if_turned(self.data)) is not None:
-            found = read(turned)
+        found = read_in_file(self.data, self.pixels, read)
         if found is not None:
             return Watermark(code=found.code)
-        code = None if trustmarks is None else trustmarks.read(self.pixels)
+        code = None if trustmarks is None else read_in_file(self.data, self.pixels, trustmarks.read)
         return None if code is None else Watermark(code=code, is_trustmark=True)
 
     @property

@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import numpy as np
 
+from ..pixels.image import decode_if_turned
 from .code_word import CHECK_BYTES, code_of, encode, nearest_words
 from .detail import SIDE, Light, fold, grey_of, level, working_copy
 from .search import data_at, likely_poses, spectrum_of
 from .waves import DATA, PILOTS, SMALL_TILE, TILE, Carriers, signs_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from PIL.Image import Image
 
     from ..pixels.image import Pixels
+
+Result = TypeVar("Result")
 
 READABLE_SIDE: Final = 96
 """Pictures with a shorter side are not looked at."""
@@ -59,6 +62,16 @@ def read(pixels: Pixels) -> Found | None:
     grey = grey_of(pixels)
     detail = level(working_copy(grey))[0]
     return read_upright(detail) or next(filter(None, map(decode, _placed_carriers(grey, detail))), None)
+
+
+def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
+    """Return what a reader finds in a file whose registered pixels are given.
+
+    A PNG or WebP is registered as it is stored and watermarked as it is displayed, which differ if it has an orientation.
+    Earlier releases watermarked it as it is stored.
+    """
+    displayed = decode_if_turned(data)
+    return (None if displayed is None else reader(displayed)) or reader(pixels)
 
 
 def read_whole(pixels: Pixels) -> Found | None:

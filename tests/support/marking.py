@@ -16,7 +16,7 @@ from PIL import Image
 
 from facechain.media.marks.certificates import read_certificates, read_key
 from facechain.media.marks.manifest import Origin
-from facechain.media.marks.marker import Marker
+from facechain.media.marks.marker import Marker, MarkOptions
 from facechain.media.marks.signing import open_signer
 from facechain.media.marks.trial_chain import TrialChain, make_trial_chain
 from support.pictures import make_picture
@@ -35,14 +35,16 @@ def _chain(name: str) -> TrialChain:
 
 
 @contextmanager
-def marker(name: str = "Example GmbH", *, origin: Origin = ORIGIN, **options: Any) -> Iterator[Marker]:
+def marker(
+    name: str = "Example GmbH", *, origin: Origin = ORIGIN, marking: MarkOptions | None = None, **options: Any
+) -> Iterator[Marker]:
     """Mark in the name of an organisation."""
     made = chain(name)
     certificates = read_certificates(made.certificates, "chain")
     if "command" not in options:
         options["key"] = read_key(made.key, certificates, "key")
     with open_signer(certificates, **options) as signer:
-        yield Marker(signer, origin)
+        yield Marker(signer, origin, options=marking)
 
 
 def picture(form: str = "PNG", **options: Any) -> bytes:

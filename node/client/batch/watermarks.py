@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ....consensus.base.errors import DecodeError
-from ....media.pixels.image import Pixels, decode_if_turned
+from ....media.pixels.image import Pixels
 from ....media.watermark_code import CODE_BYTES
 
 SMALLEST_SIDE: Final = 96
@@ -57,12 +57,9 @@ def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> Waterma
 
 def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> bytes | None:
     """Return what our own watermark in a file says, whether it was set as the image is stored or as it is displayed."""
-    from ....media.watermark.reading import read, read_whole
+    from ....media.watermark.reading import read, read_in_file, read_whole
 
-    find = read if may_be_cropped else read_whole
-    found = find(pixels)
-    if found is None and (turned := decode_if_turned(data)) is not None:
-        found = find(turned)
+    found = read_in_file(data, pixels, read if may_be_cropped else read_whole)
     return None if found is None else found.code
 
 

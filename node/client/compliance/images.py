@@ -90,14 +90,14 @@ def _look(
     from ....media.errors import MarkError
     from ....media.marks.reading import read_marks
     from ....media.pixels.image import decode_image
-    from ....media.watermark import read
+    from ....media.watermark.reading import read, read_in_file
     from ....media.watermark_code import split_code
 
     pixels = decode_image(data)
     copy = io.BytesIO()
     Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb).save(copy, "JPEG", quality=COPY_QUALITY)
-    watermark = read(pixels)
-    code = trustmarks.read(pixels) if watermark is None else watermark.code
+    watermark = read_in_file(data, pixels, read)
+    code = read_in_file(data, pixels, trustmarks.read) if watermark is None else watermark.code
     start, number = (b"", -1) if code is None else split_code(code)
     has_watermark = number == record.generator_index and header.seed_commitment.startswith(start)
     try:

@@ -1,0 +1,166 @@
+"""Removes the prompts and workflows that generators leave in an image file.
+
+Owns where they are looked for: text, EXIF and XMP, the thumbnails and further images of a JPEG, earlier manifests, and the
+lowest bits of the pixels. Which fields hold one is for `facts.generator_labels`. Labels and copyright notices stay.
+
+Source for the pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the "stealth pnginfo" extension.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from itertools import islice
+from typing import Final
+
+import numpy as np
+
+from ..errors import MarkError
+from ..files.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
+from ..files.formats import JPEG, PNG, WEBP, format_of
+from ..metadata import xmp
+from ..metadata.blocks import Block, Kind, edit_blocks, find_blocks
+from ..metadata.exif import without_texts
+from ..metadata.multi_picture import first_image_end
+from ..pixels.frames import read_frames
+from ..pixels.samples import OPAQUE, RGBA, Frame, Samples
+from ..reencoding.edits import Survival
+from ..reencoding.reencode import reencode
+from ..reencoding.written import Written
+from .facts.generator_labels import NOVELAI, holds_prompt, read_labels
+from .manifest_store import find_store
+from .stores import Store
+
+EMBEDDED_IMAGES_MAX: Final = 16
+"""Images inside a JPEG that are cleaned. A prompt in a further one is noticed as a leftover."""
+TELLING_BYTES: Final = 24
+"""A removed text of this length is looked for in the rest of the file. A shorter one may be there by chance."""
+
+HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
+"""Text in the lowest bits of alpha or RGB, column by column, starts with one of these and its length in bits."""
+HIDDEN_HEAD_BITS: Final = 8 * (15 + 4)
+
+_JPEG_START: Final = re.compile(rb"\xff\xd8\xff[\xe0-\xef\xfe]")
+_IN_MANIFEST: Final = re.compile(rb"(?i)prompt|workflow|class_type|invokeai_|Steps: \d+, ")
+
+
+class PromptRemoval:
+    """The removal of the prompts of one file. It remembers what it has removed, to find copies of that."""
+
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+        self._tools = {label.tool for label in read_labels(data)}
+        self._removed: set[bytes] = set()
+
+    def remove(self) -> Written:
+        """Return the file without them; the same bytes if it has none. Earlier manifests are left to `is_in_manifests`.
+
+        Raises:
+            MarkError: the file has text that cannot be read to its end.
+        """
+        hidden = format_of(self._data) in {PNG, WEBP} and _find_hidden(next(read_frames(self._data)))
+        if hidden:
+            self._tools.add(NOVELAI)
+        data = self._from_metadata(self._data)
+        if format_of(data) is JPEG:
+            data = self._from_embedded_images(data)
+        if not all(block.is_complete for block in find_blocks(data)):
+            raise MarkError(
+                "it has text that is damaged or too long to check for prompts", hint="remove its metadata"
+            )
+        if not hidden:
+            return Written(data=data)
+        written = reencode(data, _WithoutHiddenText())
+        note = "A prompt was hidden in the lowest bits of its pixels, which were changed."
+        return written.noting(note)
+
+    def is_in_manifests(self, store: Store) -> bool:
+        """Tell whether the file's manifests or their thumbnails may hold a prompt. They are signed and cannot be edited."""
+        content = (find_store(self._data) or b"") + json.dumps(store.content.get("manifests", {})).encode()
+        return _IN_MANIFEST.search(content.replace(b"\0", b"")) is not None or self._is_in(content)
+
+    def check_gone(self, data: bytes) -> None:
+        """Refuse a finished file that still has a copy of what was removed (MarkError)."""
+        if self._is_in(data) or any(self._is_in(block.content) for block in find_blocks(data)):
+            raise MarkError(
+                "a copy of its prompt is in a field that facechain does not edit",
+                hint="find and remove that field, for example with exiftool",
+            )
+
+    def _is_in(self, data: bytes) -> bool:
+        return any(text in data for text in self._removed)
+
+    def _holds_prompt(self, key: str, text: str) -> bool:
+        name, _, value = text.partition(":")  # ComfyUI's form in EXIF
+        found = (
+            holds_prompt(key, text, self._tools)
+            or holds_prompt("UserComment", text)  # converters copy it into other fields
+            or (value.lstrip().startswith("{") and holds_prompt(name, value))
+        )
+        if found and len(text.encode()) >= TELLING_BYTES:
+            self._removed.add(text.encode())
+        return found
+
+    def _from_metadata(self, data: bytes) -> bytes:
+        edits: dict[Kind, Callable[[Block], bytes]] = {
+            Kind.TEXT: self._from_text,
+            Kind.EXIF: lambda block: without_texts(block.content, self._holds_prompt),
+            Kind.XMP: self._from_xmp,
+        }
+        for kind, edit in edits.items():
+            data = edit_blocks(data, kind, edit)
+        return data
+
+    def _from_text(self, block: Block) -> bytes:
+        return b"" if self._holds_prompt(block.key, block.content.decode(errors="replace")) else block.content
+
+    def _from_xmp(self, block: Block) -> bytes:
+        found = xmp.properties(block.content)
+        prompts = (item for item in found if any(self._holds_prompt(item.name, text) for text in item.values))
+        return xmp.without(block.content, prompts)
+
+    def _from_embedded_images(self, data: bytes) -> bytes:
+        """Clean thumbnails and the images in a trailer. Each keeps its length, because offsets point past it."""
+        for start in [found.start() for found in islice(_JPEG_START.finditer(data, 1), EMBEDDED_IMAGES_MAX)]:
+            image = data[start : start + first_image_end(data[start:])]
+            if format_of(image) is JPEG and len(clean := self._from_metadata(image)) <= len(image):
+                data = data[:start] + _padded(clean, len(image)) + data[start + len(image) :]
+        return data
+
+
+def _padded(jpeg: bytes, size: int) -> bytes:
+    """Return a JPEG that blank comments before its end marker, or fill bytes, bring to a size."""
+    padding = b""
+    while (missing := size - len(jpeg) - len(padding)) >= 4:
+        padding += jpeg_segment(COMMENT, b" " * min(missing - 4, SEGMENT_BYTES_MAX))
+    return jpeg[:-2] + padding + b"\xff" * missing + jpeg[-2:]
+
+
+def _find_hidden(frame: Frame) -> tuple[slice, int] | None:
+    """Return the channels and the number of columns that hide text; None when there is none."""
+    corner = frame.crop((0, 0, min(frame.width, -(-HIDDEN_HEAD_BITS // frame.height)), frame.height))
+    for channels in (slice(3, RGBA), slice(0, 3)):
+        columns = corner[..., channels].swapaxes(0, 1)
+        head = np.packbits(columns.reshape(-1)[:HIDDEN_HEAD_BITS] & 1).tobytes()
+        if head.startswith(HIDDEN_NAMES):
+            bits = HIDDEN_HEAD_BITS + int.from_bytes(head[-4:], "big")
+            return channels, -(-bits // (frame.height * columns.shape[2]))
+    return None
+
+
+class _WithoutHiddenText:
+    """The edit that makes the lowest bits of those columns a function of the higher ones."""
+
+    def apply(self, samples: Samples) -> Samples:
+        """Return a frame without hidden text. Opaque and clear pixels become so again."""
+        found = _find_hidden(Frame.of(samples))
+        if found is not None:
+            channels, columns = found
+            hiding = samples[:, :columns, channels]
+            hiding[...] = hiding >> 1 << 1 | (hiding > OPAQUE // 2)
+        return samples
+
+    def survival(self, samples: Samples) -> Survival:
+        """Tell whether the text is still gone."""
+        return Survival.LOST if _find_hidden(Frame.of(samples)) else Survival.STURDY

@@ -1,0 +1,96 @@
+"""Writes an AVIF again, with its profile, EXIF, XMP, orientation and frames. Pillow writes 8 bits a sample and no more.
+
+Source: AV1 Image File Format 1.1; the `av1C` box is in "AV1 Codec ISO Media File Format Binding", section 2.3.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final
+
+from ..files.chunks import Chunk
+from ..metadata.media_items import find_items, inner_boxes
+from ..pixels.frames import open_checked, read_frames
+from ..pixels.picture import find_turn
+from ..pixels.samples import RGBA
+from .edits import Edit, channels_of, choose_quality, edited_frames, encoded, image_of
+from .written import Written
+
+HIGH_DEPTH: Final = 0x40
+SUBSAMPLING: Final[Mapping[int, str]] = MappingProxyType(
+    {0x00: "4:4:4", 0x08: "4:2:2", 0x0C: "4:2:0", 0x1C: "4:0:0"}
+)
+"""By the bits of `av1C` for monochrome and for the two directions."""
+
+LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
+    {
+        b"tmap": "Its HDR gain map was removed.",
+        b"auxC": "An auxiliary image, such as a depth map, was removed.",
+        b"thmb": "Its thumbnail was removed.",
+        b"clap": "Its crop (clean aperture) was removed.",
+        b"pasp": "Its pixel aspect ratio was removed.",
+        b"clli": "Its HDR content light level was removed.",
+        b"mdcv": "Its HDR mastering display was removed.",
+        b"udes": "Its user description was removed.",
+    }
+)
+"""Items, references and properties that Pillow does not write."""
+
+
+def reencode_avif(data: bytes, edit: Edit) -> Written:
+    """Return an AVIF with changed pixels, of about the same size."""
+    picture = open_checked(data)
+    turn = find_turn(picture)
+    flags = next((box.content[2] for box in _properties(data) if box.name == b"av1C"), 0)
+    options: dict[str, Any] = {"subsampling": SUBSAMPLING.get(flags & 0x1C, "4:2:0")}
+    is_grey = options["subsampling"] == "4:0:0"
+    first, *others = (
+        image_of(channels_of(samples, is_grey=is_grey, has_alpha=samples.shape[2] == RGBA))
+        for samples in edited_frames(data, edit, turn)
+    )
+    size = sum(
+        part.length.value for item in find_items(data) if item.type == b"av01" for part in item.extents
+    )
+    quality, notes = choose_quality(
+        lambda tried: encoded(first, "AVIF", quality=tried, **options), size or len(data), edit, turn
+    )
+    options |= {name: picture.info[name] for name in ("icc_profile", "exif", "xmp") if picture.info.get(name)}
+    if others:
+        durations = [round(frame.duration_ms or 0) for frame in read_frames(data)]
+        options |= {"save_all": True, "append_images": others, "duration": durations}
+    fresh = _with_colours(encoded(first, "AVIF", quality=quality, **options), data)
+    lost = Counter(_parts(data)) - Counter(_parts(fresh))
+    notes += tuple(note for name, note in LOSSES.items() if name in lost)
+    if flags & HIGH_DEPTH:
+        notes += ("Its samples of 10 or 12 bits became samples of 8 bits.",)
+    if first.has_transparency_data:
+        notes += ("Its transparency was encoded again, with loss.",)
+    return Written(data=fresh, notes=notes)
+
+
+def _properties(data: bytes) -> Iterator[Chunk]:
+    return inner_boxes(data, b"meta", b"iprp", b"ipco")
+
+
+def _parts(data: bytes) -> Iterator[bytes]:
+    yield from (box.name for box in _properties(data))
+    yield from (item.type for item in find_items(data))
+    references = next((box for box in inner_boxes(data, b"meta") if box.name == b"iref"), None)
+    if references is not None and b"thmb" in bytes(references.content):
+        yield b"thmb"
+
+
+def _with_colours(fresh: bytes, original: bytes) -> bytes:
+    """Return a file with the primaries and the transfer function of the original: Pillow states those of sRGB."""
+    old = next((box for box in _properties(original) if box.name == b"colr" and box.begins(b"nclx")), None)
+    if old is None or len(old.content) < 8:
+        return fresh
+    for box in _properties(fresh):
+        if box.name == b"colr" and box.begins(b"nclx"):
+            whole = fresh[box.start : box.end]
+            return fresh.replace(
+                whole, whole[:12] + bytes(old.content[4:8]) + whole[16:]
+            )  # tracks repeat the box
+    return fresh

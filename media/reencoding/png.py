@@ -1,0 +1,159 @@
+"""Writes a PNG or animated PNG again: new pixel data between its own chunks.
+
+Source: PNG third edition, sections 11 (chunks) and 14.2 (what an editor may copy).
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import count
+from typing import Final
+
+import numpy as np
+
+from ..files.chunks import PNG_START, Chunk, png_chunk, png_chunks
+from ..pixels.picture import exif_turn
+from ..pixels.samples import Box, Samples
+from .edits import Edit, channels_of, edited_frames, encoded, image_of, with_changed_boxes
+from .written import Written
+
+GREY, RGB, PALETTE, ALPHA = 0, 2, 3, 4
+"""Colour types, and the bit that adds an alpha channel."""
+
+STILL_TRUE: Final = frozenset(
+    b"IEND PLTE acTL bKGD cHRM cICP cLLI gAMA gdAT gmAP iCCP mDCV pCAL sBIT sCAL sPLT sRGB sTER tIME".split()
+)
+"""Chunks whose names forbid an editor to copy them unless it knows them, and which a faint change leaves true."""
+REPLACED: Final = frozenset({b"IHDR", b"IDAT", b"fcTL", b"fdAT", b"tRNS", b"hIST", b"iDOT", b"caBX"})
+"""Chunks about the old pixel data, and the C2PA manifest, which signing writes again."""
+
+SAFE_TO_COPY: Final = 0x20
+"""Bit of a name's last letter."""
+FILTER_UP: Final = 2
+_DISPOSAL_AT: Final = 24
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Layout:
+    """How the old file stores a pixel, and how the new one does."""
+
+    old_depth: int
+    old_colour: int
+    has_alpha: bool
+
+    @property
+    def depth(self) -> int:
+        return max(self.old_depth, 8)
+
+    @property
+    def is_grey(self) -> bool:
+        return self.old_colour & ~ALPHA == GREY
+
+    @property
+    def colour(self) -> int:
+        return (GREY if self.is_grey else RGB) | ALPHA * self.has_alpha
+
+    @property
+    def is_expanded(self) -> bool:
+        return self.old_colour == PALETTE or self.old_depth < 8
+
+
+def reencode_png(data: bytes, edit: Edit) -> Written:
+    """Return a PNG with changed pixels. A palette becomes RGB and a transparent colour an alpha channel."""
+    chunks = list(png_chunks(data))
+    by_name = {chunk.name: bytes(chunk.content) for chunk in reversed(chunks) if chunk.name != b"IDAT"}
+    controls = [chunk for chunk in chunks if chunk.name == b"fcTL" and b"acTL" in by_name]
+    width, height, depth, colour, _, _, interlace = struct.unpack(">IIBBBBB", by_name[b"IHDR"])
+    has_alpha = bool(colour & ALPHA) or b"tRNS" in by_name or _uncovers_canvas(controls, by_name[b"IHDR"])
+    layout = _Layout(old_depth=depth, old_colour=colour, has_alpha=has_alpha)
+    pixels = next(chunk for chunk in chunks if chunk.name == b"IDAT")
+    frames = edited_frames(data, edit, exif_turn(by_name.get(b"eXIf", b"")))
+    header = struct.pack(">IIBBBBB", width, height, layout.depth, layout.colour, 0, 0, 0)
+    parts, notes = [data[:PNG_START], png_chunk(b"IHDR", header)], list(_notes(layout, interlace))
+    for chunk in chunks:
+        if chunk is pixels:
+            has_default = not controls or controls[0].start > pixels.start
+            parts += _pixel_chunks(frames, controls, layout, has_default=has_default)
+        elif chunk.name == b"bKGD" and layout.is_expanded:
+            parts.append(png_chunk(b"bKGD", _background(by_name, layout)))
+        elif chunk.name in REPLACED or (chunk.name == b"PLTE" and colour == PALETTE):
+            continue
+        elif _is_still_true(chunk.name, layout):
+            parts.append(data[chunk.start : chunk.end])
+        else:
+            notes.append(
+                f"The chunk {chunk.name.decode('latin-1')!a} depends on the old pixels and was removed."
+            )
+    return Written(data=b"".join((*parts, data[chunks[-1].end :])), notes=tuple(dict.fromkeys(notes)))
+
+
+def _is_still_true(name: bytes, layout: _Layout) -> bool:
+    if name == b"sBIT":
+        return (layout.depth, layout.colour) == (layout.old_depth, layout.old_colour)
+    return name in STILL_TRUE or bool(name[3] & SAFE_TO_COPY)
+
+
+def _uncovers_canvas(controls: Sequence[Chunk], header: bytes) -> bool:
+    """Tell whether an animation may show its transparent canvas, whatever its colour type."""
+    if not controls:
+        return False
+    first = controls[0].content
+    clears = any(control.content[_DISPOSAL_AT] == 1 for control in controls[:-1])
+    return clears or first[4:12] != header[:8] or first[_DISPOSAL_AT] != 0
+
+
+def _notes(layout: _Layout, interlace: int) -> Iterator[str]:
+    if layout.old_colour == PALETTE:
+        yield "The palette became RGB, because a watermark needs colours in between."
+    elif layout.is_expanded:
+        yield f"Grey of {layout.old_depth} bits became grey of 8 bits, because a watermark needs shades in between."
+    if layout.has_alpha and layout.old_colour in {GREY, RGB}:
+        yield "Its transparency is now stored as an alpha channel."
+    if interlace:
+        yield "It is no longer interlaced."
+
+
+def _background(by_name: dict[bytes, bytes], layout: _Layout) -> bytes:
+    value = int.from_bytes(by_name[b"bKGD"][:2], "big")
+    if layout.old_colour == PALETTE:
+        return struct.pack(">HHH", *by_name.get(b"PLTE", b"")[3 * value : 3 * value + 3].ljust(3, b"\0"))
+    greatest = 2**layout.old_depth - 1
+    return struct.pack(">H", (value & greatest) * 255 // greatest)
+
+
+def _pixel_chunks(
+    frames: Iterator[Samples], controls: Sequence[Chunk], layout: _Layout, *, has_default: bool
+) -> Iterator[bytes]:
+    """Yield the image outside any animation, then each frame with its own delay; a frame replaces what has changed."""
+    stored = (channels_of(frame, is_grey=layout.is_grey, has_alpha=layout.has_alpha) for frame in frames)
+    if has_default:
+        yield png_chunk(b"IDAT", _compressed(next(stored)))
+    numbers = count()
+    for control, (channels, box) in zip(controls, with_changed_boxes(stored), strict=False):
+        yield _control(next(numbers), box, bytes(control.content[20:_DISPOSAL_AT]))
+        packed = _compressed(channels[box[1] : box[3], box[0] : box[2]])
+        if control is controls[0] and not has_default:
+            yield png_chunk(b"IDAT", packed)
+        else:
+            yield png_chunk(b"fdAT", struct.pack(">I", next(numbers)) + packed)
+
+
+def _control(number: int, box: Box, delay: bytes) -> bytes:
+    left, top, right, bottom = box
+    place = struct.pack(">IIIII", number, right - left, bottom - top, left, top)
+    return png_chunk(b"fcTL", place + delay + bytes(2))
+
+
+def _compressed(channels: Samples) -> bytes:
+    """Return filtered and compressed rows. Pillow chooses better filters, but cannot write colour of 16 bits."""
+    if channels.dtype == np.uint8:
+        file = encoded(image_of(channels), "PNG")
+        return b"".join(chunk.content for chunk in png_chunks(file) if chunk.name == b"IDAT")
+    rows = np.ascontiguousarray(channels, ">u2").reshape(len(channels), -1).view(np.uint8)
+    filtered = np.full((len(rows), 1 + rows.shape[1]), FILTER_UP, np.uint8)
+    filtered[:, 1:] = rows
+    filtered[1:, 1:] -= rows[:-1]
+    return zlib.compress(filtered.data)

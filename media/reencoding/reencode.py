@@ -1,0 +1,28 @@
+"""Chooses the writer for a file's format."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from types import MappingProxyType
+from typing import Final
+
+from ..files.formats import AVIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from .avif import reencode_avif
+from .edits import Edit
+from .jpeg import reencode_jpeg
+from .png import reencode_png
+from .tiff import reencode_tiff
+from .webp import reencode_webp
+from .written import Written
+
+WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], Written]]] = MappingProxyType(
+    {PNG: reencode_png, JPEG: reencode_jpeg, WEBP: reencode_webp, TIFF: reencode_tiff, AVIF: reencode_avif}
+)
+
+
+def reencode(data: bytes, edit: Edit) -> Written:
+    """Return a file with changed pixels and without its C2PA manifest. `decode_image` must have accepted it."""
+    found = format_of(data)
+    if found is None or found not in WRITERS:
+        raise ValueError("expected an image of a format that can be marked")
+    return WRITERS[found](data, edit)

@@ -1,0 +1,167 @@
+"""Writes a TIFF again without loss: new strips for each page, with the page's other fields and its EXIF and GPS.
+
+Pillow writes neither colour of 16 bits nor, in a compressed file, the EXIF directory.
+
+Source: TIFF 6.0, sections 2, 8 and 14; Adobe's technical note on deflate.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Final, TypeAlias
+
+import numpy as np
+from PIL.Image import Transpose
+
+from ..metadata.exif import MAKER_NOTE
+from ..metadata.tiff import LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
+from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
+from ..pixels.picture import ORIENTATION, TURNS
+from ..pixels.samples import RGBA, Samples
+from .edits import Edit, as_stored, channels_of, inks_for
+from .written import Written
+
+Fields: TypeAlias = dict[int, tuple[int, bytes]]
+"""Type and value, by tag."""
+
+WIDTH, HEIGHT, BITS, COMPRESSION, PHOTOMETRIC = 256, 257, 258, 259, 262
+STRIP_OFFSETS, CHANNELS, STRIP_ROWS, STRIP_BYTES, PREDICTOR, EXTRA_SAMPLES = 273, 277, 278, 279, 317, 338
+PROFILE: Final = 34_675
+UNCOMPRESSED, DEFLATE = 1, 8
+GREY, RGB, PALETTE, CMYK, LAB = 1, 2, 3, 5, 8
+JPEG_COMPRESSIONS: Final = frozenset({6, 7})
+STRAIGHT_ALPHA: Final = 2
+ROWS: Final = 64
+
+REPLACED: Final = frozenset(
+    {266, 280, 281, 284, 288, 289, 292, 293, PREDICTOR, 320, 347, 52_545}
+    | {*range(322, 326), *range(EXTRA_SAMPLES, 342), *range(512, 522), *range(529, 533)}
+)
+"""Tags that describe how the old pixels were stored, and the C2PA manifest, which signing writes again."""
+
+REMOVED: Final[Mapping[int, str]] = MappingProxyType(
+    {
+        330: "Its embedded images (SubIFDs) were removed.",
+        37_724: "Its Photoshop layers were removed, because they have no watermark.",
+    }
+)
+
+
+def reencode_tiff(data: bytes, edit: Edit) -> Written:
+    """Return a TIFF with changed pixels; grey, CMYK, alpha, 16 bits and all pages stay."""
+    tiff = Tiff.of(data)
+    if tiff is None:
+        raise ValueError("expected a TIFF")
+    file, notes = bytearray(data[: 2 * tiff.word_bytes]), list[str]()
+    frames, pointer = read_frames(data), tiff.word_bytes
+    for number, page in enumerate(tiff.pages()):
+        if _number(tiff, page, TIFF_SUBFILE, 0) & TIFF_REDUCED:
+            notes.append("Its thumbnail was removed.")
+            continue
+        samples = edit.apply(next(frames).samples())
+        channels, photometric = _channels(data, number, samples, _number(tiff, page, PHOTOMETRIC, GREY))
+        turn = TURNS.get(_number(tiff, page, ORIENTATION, 1))
+        fields = _copied(tiff, page, file, notes, depth=0)
+        fields = {tag: field for tag, field in fields.items() if tag not in REPLACED and tag not in REMOVED}
+        if _number(tiff, page, PHOTOMETRIC, GREY) == LAB:
+            fields.pop(PROFILE, None)
+        is_packed = _number(tiff, page, COMPRESSION, UNCOMPRESSED) != UNCOMPRESSED
+        stored = as_stored(channels, None if turn is None else Transpose[turn])
+        fields |= _add_strips(tiff, file, stored, photometric, is_packed=is_packed)
+        at = _add_directory(tiff, file, fields)
+        file[pointer : pointer + tiff.word_bytes] = tiff.word(at)
+        pointer = len(file) - tiff.word_bytes
+        notes += _notes(tiff, page, channels.shape[2])
+    return Written(data=bytes(file), notes=tuple(dict.fromkeys(notes)))
+
+
+def _number(tiff: Tiff, page: Directory, tag: int, default: int) -> int:
+    return tiff.first_number(page.fields[tag]) if tag in page.fields else default
+
+
+def _notes(tiff: Tiff, page: Directory, channels: int) -> Iterator[str]:
+    yield from (note for tag, note in REMOVED.items() if tag in page.fields)
+    photometric = _number(tiff, page, PHOTOMETRIC, GREY)
+    if _number(tiff, page, COMPRESSION, UNCOMPRESSED) in JPEG_COMPRESSIONS:
+        yield "Its JPEG compression became lossless compression, so it is larger."
+    elif photometric == PALETTE or photometric > CMYK:
+        yield "Its colours are now stored as RGB."
+    if _number(tiff, page, BITS, 1) not in {8, 16}:
+        yield "Its samples now have 8 or 16 bits."
+    if _number(tiff, page, CHANNELS, 1) > channels:
+        yield "Its extra channels were removed."
+
+
+def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tuple[Samples, int]:
+    """Return the channels to store, upright, and what they mean."""
+    if photometric == CMYK:
+        picture = open_checked(data)
+        picture.seek(page)
+        return inks_for(np.asarray(picture), samples), CMYK
+    is_grey = photometric <= GREY
+    return channels_of(samples, is_grey=is_grey, has_alpha=samples.shape[2] == RGBA), GREY if is_grey else RGB
+
+
+def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str], *, depth: int) -> Fields:
+    """Return the fields of a directory, after adding the directories to which they point to the new file."""
+    fields: Fields = {}
+    room = len(tiff.data)  # fields may all point to the same bytes
+    for tag, field in directory.fields.items():
+        if tag in SUBDIRECTORIES and depth < 2:
+            inner = _copied(tiff, tiff.directory(tiff.first_number(field)), file, notes, depth=depth + 1)
+            fields[tag] = (LONG, struct.pack(tiff.order + "I", _add_directory(tiff, file, inner)))
+        elif tag not in SUBDIRECTORIES and (room := room - (field.end - field.start)) >= 0:
+            fields[tag] = (field.type, tiff.value(field))
+    if MAKER_NOTE in fields:
+        notes.append("Its EXIF maker note has moved, and some programs may no longer read it.")
+    return fields
+
+
+def _add_strips(
+    tiff: Tiff, file: bytearray, channels: Samples, photometric: int, *, is_packed: bool
+) -> Fields:
+    """Add the pixels to the new file, and return the fields that describe them."""
+    height, width, count = channels.shape
+    offsets, sizes = [], []
+    for top in range(0, height, ROWS):
+        strip = channels[top : top + ROWS]
+        if is_packed:
+            strip = np.concatenate((strip[:, :1], np.diff(strip, axis=1)), axis=1)
+        plain = strip.astype(strip.dtype.newbyteorder("<" if tiff.order == "<" else ">")).tobytes()
+        packed = zlib.compress(plain) if is_packed else plain
+        offsets.append(_add(file, packed))
+        sizes.append(len(packed))
+    shorts = {
+        BITS: [8 * channels.itemsize] * count,
+        COMPRESSION: [DEFLATE if is_packed else UNCOMPRESSED],
+        PHOTOMETRIC: [photometric],
+        CHANNELS: [count],
+        PREDICTOR: [2] if is_packed else [],
+        EXTRA_SAMPLES: [STRAIGHT_ALPHA] if count % 2 == 0 and photometric != CMYK else [],
+    }
+    longs = {WIDTH: [width], HEIGHT: [height], STRIP_ROWS: [ROWS], STRIP_OFFSETS: offsets, STRIP_BYTES: sizes}
+    return {
+        tag: (kind, struct.pack(f"{tiff.order}{len(values)}{letter}", *values))
+        for kind, letter, table in ((SHORT, "H", shorts), (LONG, "I", longs))
+        for tag, values in table.items()
+        if values
+    }
+
+
+def _add_directory(tiff: Tiff, file: bytearray, fields: Fields) -> int:
+    entries = {
+        tag: tiff.entry(
+            tag, kind, len(value), value if len(value) <= tiff.word_bytes else tiff.word(_add(file, value))
+        )
+        for tag, (kind, value) in fields.items()
+    }
+    return _add(file, tiff.table(entries, 0))
+
+
+def _add(file: bytearray, value: bytes) -> int:
+    """Add bytes at an even offset, and return it."""
+    file += bytes(len(file) & 1) + value
+    return len(file) - len(value)

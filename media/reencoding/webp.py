@@ -1,0 +1,78 @@
+"""Writes a WebP again: new pixel data between its own chunks. Lossless stays lossless.
+
+Source: RFC 9649, section 2.7.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import cache
+from itertools import chain
+from typing import Final
+
+from ..files.chunks import Chunk, webp_chunk, webp_chunks, webp_file
+from ..pixels.picture import exif_turn
+from ..pixels.samples import Box, Samples
+from .edits import Edit, choose_quality, edited_frames, encoded, image_of, with_changed_boxes
+from .written import Written
+
+PIXEL_CHUNKS: Final = frozenset({b"ALPH", b"VP8 ", b"VP8L"})
+FRAME_HEAD_BYTES: Final = 16
+"""Place, size, duration and flags of a frame."""
+NOT_BLENDED: Final = b"\x02"
+MANIFEST: Final = b"C2PA"
+"""Signing writes it again."""
+
+
+def reencode_webp(data: bytes, edit: Edit) -> Written:
+    """Return a WebP with changed pixels; the frames of an animation keep their durations."""
+    chunks = list(webp_chunks(data))
+    animation = [chunk for chunk in chunks if chunk.name == b"ANMF"]
+    inner = webp_chunks(bytes(animation[0].content), FRAME_HEAD_BYTES) if animation else chunks
+    old = [chunk for chunk in inner if chunk.name in PIXEL_CHUNKS]
+    turn = exif_turn(next((bytes(chunk.content) for chunk in chunks if chunk.name == b"EXIF"), b""))
+    frames = edited_frames(data, edit, turn)
+    first = next(frames)
+    encode_first = cache(lambda quality: _encoded(first, quality))
+    quality: int | None = None
+    notes: tuple[str, ...] = ()
+    if all(chunk.name != b"VP8L" for chunk in old):
+        quality, notes = choose_quality(encode_first, sum(len(chunk.content) for chunk in old), edit, turn)
+    if animation:
+        pixels = b"".join(_frames(chain([first], frames), animation, quality))
+    else:
+        pixels = _pixel_chunks(encode_first(quality))
+    parts = []
+    for chunk in chunks:
+        if chunk.name in PIXEL_CHUNKS or chunk.name == b"ANMF":
+            parts.append(pixels)
+            pixels = b""
+        elif chunk.name != MANIFEST:
+            parts.append(webp_chunk(chunk.name, bytes(chunk.content)))
+    return Written(data=webp_file(parts) + data[chunks[-1].end :], notes=notes)
+
+
+def _encoded(samples: Samples, quality: int | None) -> bytes:
+    """Return a file of one frame; without a quality it is lossless, also under transparent pixels."""
+    if quality is None:
+        return encoded(image_of(samples), "WEBP", lossless=True, exact=True)
+    return encoded(image_of(samples), "WEBP", quality=quality)
+
+
+def _pixel_chunks(file: bytes) -> bytes:
+    return b"".join(
+        file[chunk.start : chunk.end] for chunk in webp_chunks(file) if chunk.name in PIXEL_CHUNKS
+    )
+
+
+def _frames(frames: Iterator[Samples], animation: Sequence[Chunk], quality: int | None) -> Iterator[bytes]:
+    """Yield each frame with its own duration; it replaces what has changed."""
+    for old, (samples, box) in zip(animation, with_changed_boxes(frames), strict=False):
+        pixels = _pixel_chunks(_encoded(samples[box[1] : box[3], box[0] : box[2]], quality))
+        yield webp_chunk(b"ANMF", _place(box) + bytes(old.content[12:15]) + NOT_BLENDED + pixels)
+
+
+def _place(box: Box) -> bytes:
+    left, top, right, bottom = box
+    numbers = (left // 2, top // 2, right - left - 1, bottom - top - 1)
+    return b"".join(number.to_bytes(3, "little") for number in numbers)
