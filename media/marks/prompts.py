@@ -18,12 +18,13 @@ import numpy as np
 
 from ..errors import MarkError
 from ..files.chunks import COMMENT, SEGMENT_BYTES_MAX, jpeg_segment
-from ..files.formats import JPEG, PNG, WEBP, format_of
+from ..files.formats import GIF, JPEG, PNG, WEBP, format_of
 from ..metadata import xmp
 from ..metadata.blocks import Block, Kind, edit_blocks, find_blocks
 from ..metadata.exif import without_texts
 from ..metadata.multi_picture import first_image_end
 from ..pixels.frames import read_frames
+from ..pixels.picture import open_picture
 from ..pixels.samples import OPAQUE, RGBA, Frame, Samples
 from ..reencoding.edits import Survival
 from ..reencoding.reencode import reencode
@@ -57,7 +58,7 @@ class PromptRemoval:
         """Return the file without them; the same bytes if it has none. Earlier manifests are left to `is_in_manifests`.
 
         Raises:
-            MarkError: the file has text that cannot be read to its end.
+            MarkError: the file has text that cannot be read to its end, or is a GIF with a prompt in its comment.
         """
         hidden = format_of(self._data) in {PNG, WEBP} and _find_hidden(next(read_frames(self._data)))
         if hidden:
@@ -65,6 +66,13 @@ class PromptRemoval:
         data = self._from_metadata(self._data)
         if format_of(data) is JPEG:
             data = self._from_embedded_images(data)
+        if format_of(data) is GIF:
+            comment = open_picture(data).info.get("comment", b"").decode(errors="replace")
+            if self._holds_prompt("Comment", comment):
+                raise MarkError(
+                    "its prompt is in a GIF comment, which facechain does not edit",
+                    hint="remove it with exiftool -Comment=",
+                )
         if not all(block.is_complete for block in find_blocks(data)):
             raise MarkError(
                 "it has text that is damaged or too long to check for prompts", hint="remove its metadata"

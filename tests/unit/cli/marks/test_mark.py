@@ -12,6 +12,7 @@ from facechain.cli.marks.mark import mark
 from facechain.media.watermark_code import watermark_code
 from facechain.node.client.batch.folder import read_batch
 from support.marking import picture
+from support.metadata import source_packet
 from support.portrait import make_portrait, picture_of
 
 AUTHOR = "58" + "66" * 31
@@ -189,3 +190,20 @@ def test_a_numbering_beyond_its_limit_is_refused(folder, root, capsys):
         file.truncate(2**28 + 1)
     assert run(["mark", str(folder), "--out", str(out), "--watermark"]) == 3
     assert f"at most {2**28} bytes" in capsys.readouterr().err
+
+
+def test_options_reach_the_marker_and_what_is_not_kept_is_reported(
+    folder: Path, root: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    prompt = b"a lighthouse\nSteps: 20, Sampler: Euler a"
+    photograph = folder / "photograph.jpg"
+    photograph.write_bytes(picture("JPEG", xmp=source_packet("digitalCapture"), comment=prompt))
+    command = ["mark", str(photograph), "--out", str(folder / "out"), "--json"]
+    assert run(command) == 3
+    assert "--source-type composite" in capsys.readouterr().err
+    assert run([*command, "--source-type", "composite", "--remove-prompts"]) == 0
+    shown = capsys.readouterr()
+    ((note,),) = (row["notes"] for row in json.loads(shown.out))
+    assert "'digitalCapture' became 'compositeWithTrainedAlgorithmicMedia'" in note
+    assert f"photograph.jpg: {note}" in shown.err
+    assert prompt not in (folder / "out" / "photograph.jpg").read_bytes()

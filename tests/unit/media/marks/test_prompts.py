@@ -124,6 +124,13 @@ def test_a_copy_in_an_unknown_place_is_refused():
         mark(before)
 
 
+def test_a_gif_is_refused_only_with_a_prompt_in_its_comment():
+    with marker(marking=REMOVING) as mark:
+        assert b"a caption" in mark(saved("GIF", comment="a caption"))
+        with pytest.raises(MarkError, match="GIF comment"):
+            mark(saved("GIF", comment=PARAMETERS))
+
+
 @pytest.mark.parametrize("in_thumbnail", [False, True])
 def test_an_earlier_manifest_goes_only_if_it_has_a_prompt(in_thumbnail):
     plain, file = saved("JPEG", comment=PARAMETERS), io.BytesIO()
