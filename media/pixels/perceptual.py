@@ -35,7 +35,7 @@ BLOCK = 16
 IMAGES_AT_ONCE = 256
 """Images in one array: enough that their number costs nothing, and few enough for a processor's cache."""
 
-PIXELS_AT_ONCE = 2**18
+PIXELS_AT_ONCE = 2**15
 """Larger images are averaged in strips."""
 
 MATCH_DISTANCE = 48

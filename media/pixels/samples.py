@@ -23,7 +23,9 @@ Samples: TypeAlias = "NDArray[Any]"
 Box: TypeAlias = tuple[int, int, int, int]
 """Left, top, right, bottom."""
 
-STRIP_PIXELS: Final = 2**18
+STRIP_PIXELS: Final = 2**15
+"""Few enough for the processor's cache, and for the allocator to reuse a strip's memory."""
+
 RGBA: Final = 4
 """Channels of samples with alpha."""
 

@@ -70,13 +70,13 @@ class Thumbnails:
     """Makes them one at a time in a thread of its own, and keeps those that were asked for last."""
 
     kept_bytes: int = KEPT_BYTES
-    uploads: Uploads = field(default_factory=Uploads)
-    """Large images take turns with uploaded ones."""
     _kept: dict[bytes, Thumbnail] = field(default_factory=dict)
     _size: int = 0
     _waiting: int = 0
-    _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
+    _making: asyncio.Lock = field(default_factory=asyncio.Lock)
+    uploads: Uploads = field(default_factory=Uploads)
+    """Large images take turns with uploaded ones."""
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
         """Return the thumbnail of a held picture; None when it is not held.

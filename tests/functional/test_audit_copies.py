@@ -11,11 +11,13 @@ import pytest
 from PIL import Image, ImageOps
 
 from facechain.cli.main import run
+from facechain.media.pixels.image import file_hash
 from facechain.node.client import NodeClient
 from facechain.node.client.auditing.audited_image import read_image
 from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread
 from support.commands import Capture, output
+from support.image_files import png_of
 from support.pictures import make_picture
 from support.submitting import images, submit
 
@@ -165,3 +167,28 @@ def test_an_incomplete_search_cannot_tell(
         found = client.audit(data)
     assert found.result == "cannot-tell"
     assert "search" in found.judgement.headline
+
+
+def test_transparent_deep_and_animated_images_are_registered_and_shown(keeper, tmp_path, capsys):
+    first, second, third, fourth = (Image.open(io.BytesIO(make_picture(n).data)) for n in range(4))
+    first.putalpha(Image.linear_gradient("L").resize(first.size))
+    files = {
+        "cut-out.png": coded(first, "PNG"),
+        "deep.png": png_of(np.asarray(second, np.uint16) * 256 + 7),
+        "film.webp": coded(third, "WEBP", save_all=True, append_images=[fourth], lossless=True),
+        "film.gif": coded(fourth, "GIF", save_all=True, append_images=[third]),
+    }
+    (folder := tmp_path / "images").mkdir()
+    for name, data in files.items():
+        (folder / name).write_bytes(data)
+    output(capsys, *submit(folder))
+    (folder / "saved-again.png").write_bytes(coded(third, "PNG", save_all=True, append_images=[fourth]))
+    assert run(["audit", str(folder)]) == 0
+    for data in files.values():
+        with urllib.request.urlopen(
+            f"{keeper.url}/thumbnail/{file_hash(data).hex()}", timeout=60
+        ) as response:
+            assert Image.open(response).size == first.size
+    other_ending = tmp_path / "other-ending.png"
+    other_ending.write_bytes(coded(third, "PNG", save_all=True, append_images=[second]))
+    assert run(["audit", str(other_ending)]) == 2

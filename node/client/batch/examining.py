@@ -5,11 +5,14 @@ The facts do not depend on which images are examined together.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Final
 
 from ....media.files.source import Source
+from ....media.pixels.frames import is_large
 from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from ....media.pixels.perceptual import perceptual_hash
 from ....media.pixels.small_pictures import read_together
@@ -18,6 +21,9 @@ from .watermarks import WatermarkFacts, examine_watermark
 
 GROUP_BYTES: Final = 2**20
 """Of the files that are decoded together."""
+
+_LARGE_IMAGE: Final = threading.Lock()
+"""Held while a large image is in memory: one may take 800 MB, and several threads examine images."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,10 +90,11 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
     if file.refusal is not None:
         return file.refusal
     try:
-        pixels = decode_image(file.data)
+        with _LARGE_IMAGE if is_large(file.data) else nullcontext():
+            pixels = decode_image(file.data)
+            return _facts(file, pixels, perceptual_hash(pixels))
     except ImageRejected as error:
         return BatchRejected(file.what, expected=error.expected, got=error.got)
-    return _facts(file, pixels, perceptual_hash(pixels))
 
 
 def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
