@@ -19,8 +19,9 @@ from ..errors import MarkError
 from ..pixels.image import Pixels
 from ..pixels.scaling import strips_of
 from .code_word import encode, nearest_words, word_of
-from .detail import Light, fold, grey_of, level, working_copy
-from .reading import read_upright, read_whole, usual_sizes
+from .detail import FLAT, Light, fold, grey_of, level, working_copy
+from .flatness import flatness_of
+from .reading import pilots_agree, read_upright, read_whole, usual_sizes
 from .waves import (
     SMALL_SIDE,
     SMALL_TILE,
@@ -30,6 +31,23 @@ from .waves import (
     carriers_of,
     signs_of,
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Trial:
+    """A JPEG copy, and how clear the watermark must be in it. The limits leave a reserve for other copies."""
+
+    quality: int
+    reduction: int = 1
+    margin: float = 0.0
+    """Share that is cut off each side."""
+    errors: float = 0.22
+    """Greatest share of wrong signs."""
+    agreement: float = 6.0
+    """Least agreement of the pilots. A cropped copy needs more, because its position has to be searched for."""
+    amplitude: float = 0.0
+    """Least mean size of the carriers in the wanted direction. In a screenshot they compete with the page's text."""
+
 
 LEAST_SIDE: Final = 256
 """Pixels. Shorter sides have too few details to hide a watermark that survives anything."""
@@ -47,6 +65,17 @@ TRIAL_QUALITY: Final = 30
 """Of the JPEG copy that shows whether a watermark is strong enough."""
 TRIAL_ERRORS: Final = 0.25
 """Share of wrong signs there; the code corrects about 0.3."""
+
+FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
+"""Steps by which the watermark is weakened in flat regions, for as long as all `FLAT_TRIALS` pass. The first step removes
+only the extra strength next to lines and edges."""
+FLAT_TRIALS: Final = (
+    _Trial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
+    _Trial(quality=30),
+    _Trial(quality=75, reduction=2),
+)
+FLAT_TRIAL_PIXELS: Final = 2**20
+"""Larger images are tried at this size, at which a JPEG copy harms the watermark more."""
 
 STRONGEST: Final = 30.0
 """Detail beyond it hides no more."""
@@ -73,7 +102,7 @@ def embed(pixels: Pixels, code: bytes) -> Pixels:
         mark = canvas.mark(ratio, loss)
         if canvas.errors(mark) <= TRIAL_ERRORS:
             break
-    marked = _add(pixels, mark)
+    marked = _add(pixels, _weakened(pixels, canvas, ratio, loss, mark))
     found = read_whole(marked)
     if found is None or found.code != code:
         raise MarkError(
@@ -94,6 +123,23 @@ def check_size(width: int, height: int) -> None:
             got=f"{width} x {height}",
             hint="mark it without a watermark",
         )
+
+
+def _weakened(pixels: Pixels, canvas: _Canvas, ratio: float, loss: float, mark: Light) -> Light:
+    """Return the mark that is weakest in flat regions and still outlasts the trials; `mark` if none does."""
+    grey = grey_of(pixels)
+    scale = math.sqrt(FLAT_TRIAL_PIXELS / (pixels.width * pixels.height))
+    if scale < 1:
+        size = (round(pixels.width * scale), round(pixels.height * scale))
+        grey = grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5)
+    flatness = flatness_of(canvas.light)
+    for share in FLAT_SHARES:
+        weaker = canvas.mark(ratio, loss, flatness, share)
+        marked = ImageChops.add(grey, _change(weaker, grey.size), 1, -128)
+        if not all(canvas.outlasts(marked, trial) for trial in FLAT_TRIALS):
+            break
+        mark = weaker
+    return mark
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,11 +184,15 @@ class _Canvas:
             signs=np.sign(carriers_of(encode(word)).view(np.float32)),
         )
 
-    def mark(self, ratio: float, loss: float) -> Light:
-        """Return what is added to the working copy: as strong as both limits allow, most of it where it is hidden."""
+    def mark(self, ratio: float, loss: float, flatness: Light | float = 0.0, share: float = 1.0) -> Light:
+        """Return what is added to the working copy: as strong as both limits allow, most of it where it is hidden.
+
+        Where `flatness` is 1, it has a `share` of its least strength. The other regions do not get what that saves.
+        """
         veil = np.sqrt(np.minimum(self.strength, STRONGEST))
         seen = float(np.mean(veil**2)) / (255**2 / 10 ** (ratio / 10))
         unlike = float(np.mean(veil**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
+        veil += flatness * (share * math.sqrt(math.sqrt(FLAT)) - veil)
         gain = float(np.mean(veil / self.strength)) / 2
         pushes = _pushes(self.views * self.signs / gain, power=2 / max(seen, unlike))
         spectrum = np.zeros((self.tile, self.tile), np.complex64)
@@ -155,14 +205,30 @@ class _Canvas:
     def errors(self, mark: Light) -> float:
         """Return the share of signs that would be wrong in a JPEG copy of the marked picture."""
         picture = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
-        before = picture.size
-        if self.size[0] < before[0]:
+        if self.size[0] < picture.width:
             picture = picture.resize(self.size, Image.Resampling.BICUBIC)
+        carriers = fold(self._detail_of_copy(picture, TRIAL_QUALITY), self.tile)
+        return self._wrong_signs(carriers)
+
+    def outlasts(self, marked: Image.Image, trial: _Trial) -> bool:
+        """Tell whether the watermark in a grey image passes a trial."""
+        detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
+        carriers = _carriers(detail, self.tile, trial.margin)
+        return (
+            self._wrong_signs(carriers) <= trial.errors
+            and pilots_agree(carriers) >= trial.agreement
+            and float(np.mean(carriers.view(np.float32) * self.signs)) >= trial.amplitude
+        )
+
+    def _detail_of_copy(self, image: Image.Image, quality: int) -> Light:
         file = io.BytesIO()
-        picture.save(file, "JPEG", quality=TRIAL_QUALITY)
-        copy = np.asarray(Image.open(file).resize(before, Image.Resampling.BICUBIC), np.float32)
-        carriers = fold(level(copy)[0], self.tile).view(np.float32)
-        return float(np.mean(carriers * self.signs <= 0))
+        image.save(file, "JPEG", quality=quality)
+        height, width = self.light.shape
+        copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC)
+        return level(np.asarray(copy, np.float32))[0]
+
+    def _wrong_signs(self, carriers: Carriers) -> float:
+        return float(np.mean(carriers.view(np.float32) * self.signs <= 0))
 
 
 def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
@@ -189,11 +255,16 @@ def _pushes(standing: Numbers, *, power: float) -> Numbers:
     return pushes
 
 
+def _change(mark: Light, size: tuple[int, int]) -> Image.Image:
+    """Return the mark at the size of an image, with 128 for no change."""
+    around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
+    return around_grey.resize(size, Image.Resampling.BICUBIC)
+
+
 def _add(pixels: Pixels, mark: Light) -> Pixels:
     """Return a picture with the mark, which is resized to it, in its light; colours stay."""
     size = (pixels.width, pixels.height)
-    around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
-    change = around_grey.resize(size, Image.Resampling.BICUBIC)
+    change = _change(mark, size)
     marked, top = io.BytesIO(), 0
     for strip in strips_of(pixels):
         part = change.crop((0, top, strip.width, top + strip.height))

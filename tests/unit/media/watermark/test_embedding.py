@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from PIL import Image
+from PIL import Image, ImageDraw
 
 from facechain.media.errors import MarkError
 from facechain.media.watermark import read
@@ -22,6 +22,25 @@ def test_a_watermark_is_hardly_there_and_outlasts_a_jpeg_copy(size):
     assert embed(before, CODE) == after
     with pytest.raises(MarkError, match=f"got {CODE.hex()}"):
         embed(after, CODE)
+
+
+def _change(before):
+    after = embed(pixels_of(before), CODE)
+    assert read(saved_as_jpeg(picture_of(after), 30)).code == CODE
+    assert read(saved_as_jpeg(picture_of(after).crop((205, 154, 819, 614)), 75)).code == CODE
+    return np.asarray(picture_of(after), int) - np.asarray(before)
+
+
+def test_it_is_weaker_in_a_sky():
+    sky = np.linspace((70, 120, 210), (190, 215, 240), 768)[:, None].repeat(1024, axis=1)
+    assert _change(Image.fromarray(sky.astype(np.uint8))).std() < 0.8, "1.2 at the full strength"
+
+
+def test_it_is_no_stronger_beside_a_line_than_elsewhere():
+    drawing = Image.new("RGB", (1024, 768), (200, 200, 200))
+    ImageDraw.Draw(drawing).line((0, 400, 1024, 400), "black", 3)
+    change = _change(drawing)
+    assert change[404:412].std() < 1.3 * change[:300].std()
 
 
 @pytest.mark.parametrize("size", [(255, 300), (2600, 300)])

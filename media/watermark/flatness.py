@@ -1,0 +1,38 @@
+"""Finds the flat regions of an image, such as skies, fills and the paper between lines. A watermark shows most there."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from .detail import Light
+
+FLAT_UP_TO: Final = 0.3
+TEXTURED_FROM: Final = 1.2
+"""Mean difference, in levels, between a sample and its neighbours. Rounding alone makes about 0.25."""
+
+REACH: Final = 3
+"""Samples by which a flat region is extended, so that it reaches the line or edge at which it ends."""
+
+
+def flatness_of(light: Light) -> Light:
+    """Return 1 for each sample of a working copy that is in a flat region, and 0 in a texture."""
+    roughness = _mean_around(np.abs(light - _mean_around(light)))
+    least = _around(roughness, REACH, np.minimum)
+    flatness = ((TEXTURED_FROM - least) / (TEXTURED_FROM - FLAT_UP_TO)).clip(0, 1)
+    return _mean_around(flatness)
+
+
+def _mean_around(values: Light) -> Light:
+    return _around(values, 1, np.add) / np.float32(9)
+
+
+def _around(values: Light, radius: int, combine: np.ufunc) -> Light:
+    """Combine the square of values around each one."""
+    height, width = values.shape
+    padded = np.pad(values, radius, mode="edge")
+    shifts = range(2 * radius + 1)
+    rows = combine.reduce([padded[shift : shift + height] for shift in shifts])
+    combined: Light = combine.reduce([rows[:, shift : shift + width] for shift in shifts])
+    return combined
