@@ -158,7 +158,7 @@ async def test_what_is_left_of_a_watermarked_picture_leads_to_its_manifest(tmp_p
         async with served.session.post(f"{served.server.url}/detect", data=form) as response:
             page = await response.text()
         assert 'data-finding="altered"' in page
-        assert "by its watermark" in page
+        assert "only the watermark leads to one" in page
 
 
 async def test_a_value_that_a_reader_of_trustmarks_found_leads_to_the_manifest(tmp_path: Path) -> None:

@@ -7,7 +7,8 @@ import pytest
 
 from facechain.media.errors import TargetExistsError
 from facechain.media.marks import mark_files, open_marker
-from facechain.media.marks.manifest_store import find_store, read_manifest
+from facechain.media.marks.manifest import REGISTRATION
+from facechain.media.marks.stores import open_context, read_store
 from facechain.media.watermark_code import NUMBERING_FILE, Numbering, split_code, watermark_code
 from support.marking import chain, picture
 from support.portrait import portrait_file
@@ -28,7 +29,7 @@ def put(path, data):
 
 
 def registration(path):
-    return read_manifest(find_store(path.read_bytes())).registration
+    return next(read_store(path.read_bytes(), open_context()).says(REGISTRATION))
 
 
 def number(path):
