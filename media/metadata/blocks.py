@@ -170,12 +170,6 @@ def _in_png(data: bytes) -> Iterator[Block]:
     for chunk in chunks.png_chunks(data):
         if chunk.name in {b"eXIf", b"exIf"}:
             yield _exif(chunk, bytes(chunk.content), partial(chunks.png_chunk, chunk.name))
-        elif chunk.name == b"comf":  # ComfyUI's own text chunk, in animations
-            keyword, _, text = bytes(chunk.content).partition(b"\0")
-            key = keyword.decode("latin-1")
-            yield Block(
-                kind=Kind.TEXT, key=key, content=text, replace=_whole(chunk, partial(_text_chunk, key))
-            )
 
 
 def _png_text(text: PngText) -> Block:
