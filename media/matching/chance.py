@@ -8,8 +8,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
-FALSE_MATCHES_PER_PAIR: Final = 16 / 450_465_120
-"""Measured among faces of the embedded generator."""
+FALSE_MATCHES_PER_PAIR: Final = 66 / 2_499_950_000
+"""Ordered pairs of 50,000 generated faces that any query transform matches (tests/bench/bench_search.py)."""
 
 
 def false_match_chance(images: int) -> float:
