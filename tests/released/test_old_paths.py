@@ -2,6 +2,7 @@
 
 import importlib
 import pickle
+import re
 import subprocess
 import sys
 from importlib.util import find_spec
@@ -100,6 +101,15 @@ def test_a_name_that_moved_is_imported_from_its_old_module() -> None:
     assert names["DatasetError"] is errors.DatasetError
     assert issubclass(MarkError, errors.ProducerError)
     assert not hasattr(errors, "nothing")
+
+
+def test_the_manual_names_the_whole_python_api() -> None:
+    from facechain.media import marks
+    from facechain.node import client
+
+    section = (ROOT / "docs" / "compatibility.md").read_text("utf-8").partition("## Python API")[2]
+    named = set(re.findall(r"`(\w+)`", section.partition("\n## ")[0]))
+    assert named == {*client._PLACES, *marks.__all__}
 
 
 def test_errors_of_the_client_are_caught_by_their_old_names() -> None:
