@@ -35,7 +35,11 @@ def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[
         record = Record.decode(evidence.record.record)
     except DecodeError as error:
         is_absence = data.startswith(ABSENCE_MAGIC)
-        return {"verdict": "absence" if is_absence else "no-proof", "detail": error.diagnostics()}
+        return {
+            "verdict": "absence" if is_absence else "no-proof",
+            "is_other_picture": False,
+            "detail": "" if is_absence else error.diagnostics(),
+        }
     anchor = evidence.anchor
     is_known = snapshot.chain.block_hash(anchor.height) == anchor.hash
     own = Own(network_id=snapshot.genesis.network_id, block=anchor.hash if is_known else None)

@@ -47,4 +47,4 @@ async def test_a_picture_is_looked_up_by_its_hash_and_sent_only_by_its_button() 
         async with page.expect_navigation():
             await page.keyboard.press("Enter")
         assert await page.locator("section.verdict").get_attribute("data-finding") == "not-found"
-        assert "does not say that a camera took it" in await page.locator("#finding").inner_text()
+        assert "does not prove that a camera took this image" in await page.locator("#finding").inner_text()

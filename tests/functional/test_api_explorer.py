@@ -7,6 +7,7 @@ import aiohttp
 import numpy as np
 import pytest
 
+from facechain.consensus.audit.absence_file import MAGIC as ABSENCE_MAGIC
 from facechain.consensus.payloads import Attestation, Retract
 from facechain.media.pixels.image import MAX_SIDE_PIXELS
 from facechain.node.explorer import searching
@@ -335,6 +336,24 @@ async def test_audit_page_survives_bad_files(data: bytes) -> None:
         await register(served.node, 1)
         status, page = await _audit(served, data)
         assert (status, _verdict(page)) == (200, "unreadable")
+
+
+async def test_a_damaged_proof_file_gets_a_message() -> None:
+    async with serve() as served:
+        told = await register(served.node, 1)
+        proof = await served.get_bytes(f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}")
+        for data, verdict in (
+            (proof, "verified"),
+            (proof[:-100], "no-proof"),
+            (b"hello", "no-proof"),
+            (ABSENCE_MAGIC + b"cut off", "absence"),
+        ):
+            status, page = await _audit(served, data, name="proof")
+            assert (status, re.findall('data-proof="([a-z-]+)"', page)) == (200, [verdict])
+        for at in range(0, len(proof), len(proof) // 40):
+            damaged = proof[:at] + bytes([proof[at] ^ 0x55]) + proof[at + 1 :]
+            status, page = await _audit(served, damaged, name="proof")
+            assert (at, status, "What to do" in page) == (at, 200, True)
 
 
 async def test_audit_page_without_a_file_says_what_it_expects() -> None:
