@@ -18,12 +18,10 @@ from ...consensus.base.hashing import sha256
 from ..pixels.image import Pixels, pixel_hash
 from ..pixels.perceptual import perceptual_hash
 from .iscc import describe_binding
+from .manifest_store import FINGERPRINT, REGISTRATION
 from .source_field import TRAINED
 from .trustmark_code import TRUSTMARK, binding_of
 
-REGISTRATION: Final = "org.facechain.registration"
-FINGERPRINT: Final = "io.iscc.v0"
-"""The fingerprint's name in C2PA's list of soft bindings. Readers refuse a manifest with one that is not in it."""
 SPEC_VERSION: Final = "2.4.0"
 """Of the C2PA specification that these manifests follow."""
 EARLIER: Final = "earlier"

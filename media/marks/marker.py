@@ -17,8 +17,8 @@ from ..metadata.multi_picture import realign, with_index_of
 from ..pixels.image import Pixels, decode_image
 from ..reencoding.written import Written
 from ..watermark.reading import read_in_file
-from .manifest import EARLIER, REGISTRATION, SEED, UNMARKED, Origin, define_manifest, describe_registration
-from .manifest_store import ACTIONS, maps_in
+from .manifest import EARLIER, SEED, UNMARKED, Origin, define_manifest, describe_registration
+from .manifest_store import ACTIONS, REGISTRATION, maps_in
 from .prompts import PromptRemoval
 from .signing import Signer
 from .source_field import SourceType, choose_source, with_source

@@ -7,7 +7,7 @@ import pytest
 
 from facechain.media.errors import TargetExistsError
 from facechain.media.marks import mark_files, open_marker
-from facechain.media.marks.manifest import REGISTRATION
+from facechain.media.marks.manifest_store import REGISTRATION
 from facechain.media.marks.stores import open_context, read_store
 from facechain.media.watermark_code import NUMBERING_FILE, Numbering, split_code, watermark_code
 from support.marking import chain, picture
