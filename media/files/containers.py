@@ -31,16 +31,20 @@ def open_container(
     *,
     keep_broken: bool = False,
     skip: Path | None = None,
+    follow_links: bool = False,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[Source]:
     """Open a folder or a zip archive with all archives in it; raise `error` when that fails or passes a limit.
 
-    With `keep_broken`, an archive inside that does not open is a file that cannot be read. The folder `skip` is left out.
+    With `keep_broken`, an archive inside that does not open is a file that cannot be read. For `skip` and
+    `follow_links`, see `FolderSource`.
     """
     with ExitStack() as stack:
         opener = _Opener(path, stack, keep_broken=keep_broken, error=error)
         yield opener.expand(
-            FolderSource(path, skip=skip, error=error) if path.is_dir() else opener.open_root()
+            FolderSource(path, skip=skip, follow_links=follow_links, error=error)
+            if path.is_dir()
+            else opener.open_root()
         )
 
 

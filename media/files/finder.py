@@ -64,6 +64,7 @@ def open_images(
     paths: Iterable[Path],
     *,
     skip: Path | None = None,
+    follow_links: bool = False,
     on_left_out: Callable[[LeftOut], object] | None = None,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[list[FoundImage]]:
@@ -72,6 +73,7 @@ def open_images(
     Args:
         paths: folders and zip archives stand for the images in them; any other path is taken for an image.
         skip: a folder that is not searched, such as the one that a command writes to.
+        follow_links: take a symbolic link in a folder for the file that it leads to.
         on_left_out: called for each folder or archive that has other files as well.
         error: the class that `read` raises.
     """
@@ -82,7 +84,9 @@ def open_images(
                 images.append(FoundImage(name=str(path), given=path, read=partial(_read_file, path, error)))
                 continue
             try:
-                source = stack.enter_context(open_container(path, keep_broken=True, skip=skip, error=error))
+                source = stack.enter_context(
+                    open_container(path, keep_broken=True, skip=skip, follow_links=follow_links, error=error)
+                )
                 names, others = split_images(path, source, error=error)
             except FileRejected as refusal:
                 images.append(FoundImage(name=str(path), given=path, read=partial(_refuse, refusal)))

@@ -1,7 +1,8 @@
 """Folders and zip archives of images, read as untrusted input.
 
-Owns which files there are and how their bytes are read: names stay below the root, links are not followed, and number
-and size are bounded. Every source takes `error`, the class that it raises, so that callers can keep their own hierarchy.
+Owns which files there are and how their bytes are read: names stay below the root, links are followed only on request,
+and number and size are bounded. Every source takes `error`, the class that it raises, so that callers can keep their own
+hierarchy.
 """
 
 from __future__ import annotations
@@ -67,10 +68,20 @@ class FolderSource:
     """A folder and what lies below it."""
 
     def __init__(
-        self, root: Path, *, skip: Path | None = None, error: type[FileRejected] = FileRejected
+        self,
+        root: Path,
+        *,
+        skip: Path | None = None,
+        follow_links: bool = False,
+        error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List the folder, without the folder `skip` if that lies below it."""
+        """List the folder, without the folder `skip` if that lies below it.
+
+        With `follow_links`, a link to a file stands for that file, and whatever is not a file has no first bytes, so
+        that it counts as an image only by its ending. A link to a folder is never searched.
+        """
         self._root = root
+        self._follow_links = follow_links
         self._error = error
         self._prefix = str(root / "_")[:-1]
         self._skipped = None if skip is None else os.path.relpath(skip.resolve(), root.resolve())
@@ -96,7 +107,8 @@ class FolderSource:
                     folders.append(f"{name}/")
                 else:
                     if entry.is_symlink():
-                        self.refused[name] = _link(self.describe(name), self._error)
+                        if not (self._follow_links and os.path.isfile(entry)):  # noqa: PTH113 - never raises
+                            self.refused[name] = self._refuse_link(name)
                     elif not entry.is_file():
                         self.refused[name] = self._error(
                             self.describe(name), expected="a plain file", got="a special one"
@@ -104,6 +116,11 @@ class FolderSource:
                     found += 1
                     check_count(self._root, found, self._error)
                     yield name
+
+    def _refuse_link(self, name: str) -> FileRejected:
+        if self._follow_links:
+            return self._error(self.describe(name), expected="a plain file", got="a link that leads to none")
+        return _link(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
         """List a folder, or raise: half a batch would be registered as if it were whole."""
@@ -126,6 +143,8 @@ class FolderSource:
 
     def head(self, name: str) -> bytes:
         """See :class:`Source`."""
+        if self._follow_links and name in self.refused:
+            return b""
         with self.open(name) as file:
             return file.read(HEAD_BYTES)
 

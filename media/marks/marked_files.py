@@ -71,7 +71,7 @@ def mark_files(
     No file is replaced, and a copy that an earlier call wrote is not signed again.
 
     Args:
-        paths: images, folders and zip archives.
+        paths: images, folders and zip archives. Links to files in a folder are followed.
         out: the folder for the copies, which keep their paths within a folder or archive.
         marker: signs; see `open_marker`.
         watermark: also set a watermark, of the marker's kind.
@@ -80,7 +80,7 @@ def mark_files(
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
-    with open_images(map(Path, paths), skip=Path(out), on_left_out=on_left_out) as images:
+    with open_images(map(Path, paths), skip=Path(out), follow_links=True, on_left_out=on_left_out) as images:
         output = _Output(Path(out), marker, watermark=watermark)
         output.draw_numbers([image.output_name for image in images])
         for number, image in enumerate(images, 1):

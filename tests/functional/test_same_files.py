@@ -99,7 +99,7 @@ def test_all_five_commands_find_and_leave_out_the_same_files(untidy, tmp_path, c
 
 
 @pytest.mark.usefixtures("keeper")
-def test_all_five_commands_refuse_a_link_and_an_archive_beyond_a_limit(tmp_path: Path, capsys):
+def test_all_commands_refuse_an_archive_beyond_a_limit_and_all_but_mark_a_link(tmp_path: Path, capsys):
     folder = tmp_path / "linked"
     folder.mkdir()
     (tmp_path / "private.png").write_bytes(image("PNG", 1))
@@ -109,11 +109,33 @@ def test_all_five_commands_refuse_a_link_and_an_archive_beyond_a_limit(tmp_path:
         deep = packed({"a.zip": deep})
     (tmp_path / "deep.zip").write_bytes(deep)
     assert run(["certificate", "new", "Example GmbH"]) == 0
-    for path, reason in ((folder, "got a link"), (tmp_path / "deep.zip", "at most 3 archives")):
+    mark = ["mark", str(tmp_path / "deep.zip"), "--out", str(tmp_path / "out")]
+    for path, reason, more in (
+        (folder, "got a link", []),
+        (tmp_path / "deep.zip", "at most 3 archives", [mark]),
+    ):
         others = [[command, str(path)] for command in ("read", "detect", "audit")]
-        for arguments in (submit(path), ["mark", str(path), "--out", str(tmp_path / "out")], *others):
+        for arguments in (submit(path), *more, *others):
             assert run(arguments) == 3
             assert reason in "".join(capsys.readouterr()), arguments
+
+
+@pytest.mark.usefixtures("data_dir")
+def test_mark_follows_links_to_files_and_leaves_out_other_links(tmp_path, capsys):
+    folder, out = tmp_path / "linked", tmp_path / "out"
+    folder.mkdir()
+    (tmp_path / "elsewhere.png").write_bytes(image("PNG", 1))
+    (folder / "a.png").symlink_to(tmp_path / "elsewhere.png")
+    (folder / "parent").symlink_to(tmp_path)
+    (folder / "loop").symlink_to(folder / "loop")
+    assert run(["certificate", "new", "Example GmbH"]) == 0
+    assert run(["mark", str(folder), "--out", str(out)]) == 0
+    assert "loop, parent" in capsys.readouterr().err
+    assert list(out.iterdir()) == [out / "a.png"]
+    assert run(["read", str(out / "a.png")]) == 0
+    (folder / "gone.png").symlink_to(tmp_path / "nothing")
+    assert run(["mark", str(folder), "--out", str(out)]) == 3
+    assert "a link that leads to none" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("data_dir")
