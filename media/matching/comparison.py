@@ -139,7 +139,7 @@ def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixel
         pixels = images.decode_image(data)
     except images.ImageRejected:
         return None
-    return pixels if images.is_lossy(data) or images.pixel_hash(pixels) == pixel_hash else None
+    return pixels if images.is_known_by_file(data) or images.pixel_hash(pixels) == pixel_hash else None
 
 
 def compare_file(

@@ -16,7 +16,7 @@ from itertools import groupby
 
 from ...consensus.base.errors import DecodeError
 from ...consensus.base.hashing import sha256, tagged_hash
-from ..files.chunks import webp_chunks
+from ..files.chunks import png_chunks, webp_chunks
 from ..files.formats import AVIF, FORMATS, HEIC, JPEG, MAX_FILE_BYTES, PNG_SIGNATURE, WEBP, format_of
 from .frames import (
     AS_STORED,
@@ -35,6 +35,7 @@ from .limits import (
     WEBP_PIXEL_CHUNKS,
     ImageRejected,
 )
+from .picture import PNG_DEPTH_AT
 from .samples import OPAQUE, RGBA, Frame, Samples, flatten, with_alpha
 
 __all__ = [
@@ -55,6 +56,7 @@ __all__ = [
     "decode_if_turned",
     "decode_image",
     "file_hash",
+    "is_known_by_file",
     "is_lossy",
     "pixel_hash",
 ]
@@ -151,6 +153,16 @@ def is_lossy(data: bytes) -> bool:
         if chunk.name == b"ANMF" and bytes(chunk.content[16:20]) != b"VP8L":
             return True
     return False
+
+
+def is_known_by_file(data: bytes) -> bool:
+    """Tell whether an image that decodes may be registered under another pixel hash, so that its file hash decides.
+
+    That holds for lossy formats, and for a grey PNG of 2 or 4 bits with a colour key, which a9bab1c took for opaque.
+    """
+    if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
+        return any(chunk.name == b"tRNS" for chunk in png_chunks(data))
+    return is_lossy(data)
 
 
 def pixel_hash(pixels: Pixels) -> bytes:

@@ -26,7 +26,7 @@ class AuditedImage:
     note: str | None
     """Why it has no pixel hash."""
     is_lossy: bool = False
-    """Whether another decoder may find other pixels, so that the file hash decides."""
+    """Whether another decoder or an earlier release may find other pixels, so that the file hash decides."""
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     data: bytes = field(default=b"", repr=False, compare=False)
     """The pixels and the file are held until the audit is over."""
@@ -110,7 +110,7 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
 
 def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
     """Describe a file that has been decoded."""
-    from ..pixels.image import file_hash, is_lossy, pixel_hash
+    from ..pixels.image import file_hash, is_known_by_file, pixel_hash
     from ..pixels.query_transforms import look_as_shown
 
     return AuditedImage(
@@ -119,7 +119,7 @@ def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str
         pixel_hash=None if note else pixel_hash(pixels),
         look=look,
         note=note,
-        is_lossy=note is None and is_lossy(data),
+        is_lossy=note is None and is_known_by_file(data),
         pixels=pixels,
         data=data,
         shown=None if note else look_as_shown(data),

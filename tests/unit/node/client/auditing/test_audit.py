@@ -25,6 +25,7 @@ from facechain.node.client.base.images import LookMatch, LookSearch
 from facechain.node.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage
+from support.image_files import png_of
 from support.lone_node import LoneNode
 from support.pictures import altered, describe, encode_png, make_picture, picture_batch
 from support.submitting import PAST_MS
@@ -93,6 +94,22 @@ def test_the_file_decides_about_a_lossy_image_that_another_decoder_reads_otherwi
     assert here.pixel_hash != there.pixel_hash
     found = by_image(node, here)
     assert (found.result, found.digest) == (Result.VERIFIED, here.pixel_hash)
+    assert found.primary is not None
+    again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.keeper)
+    assert again.result is Result.VERIFIED
+
+
+@pytest.mark.parametrize("depth", [2, 4])
+def test_a_keyed_grey_png_that_was_registered_as_opaque_is_found_by_its_file(
+    node: ApiThread, tmp_path: Path, depth: int
+) -> None:
+    levels = np.random.default_rng(depth).integers(0, 2**depth, (32, 32, 1), np.uint8)
+    here = image(tmp_path / "keyed.png", png_of(levels, depth=depth, key=[1]))
+    there = replace(describe(here.data), pixel_hash=describe(png_of(levels, depth=depth)).pixel_hash)
+    assert here.pixel_hash != there.pixel_hash
+    node._call(node.node.put(SUBMITTER, *picture_batch([there])))
+    found = by_image(node, here)
+    assert found.result is Result.VERIFIED
     assert found.primary is not None
     again = audit_proof(here, found.primary.proof, trusted=node.genesis.network_id, keeper=node.keeper)
     assert again.result is Result.VERIFIED
