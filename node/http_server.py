@@ -41,6 +41,8 @@ from .wire.listening import open_socket
 
 BACKLOG: Final = 128
 MISSING_OBJECTS: Final = "/v1/objects/missing"
+DETECT_ONLY_PATHS: Final = frozenset({"/healthz", "/v1/look-ups"})
+"""What `api_detect_only` leaves of the API: the health check, and the page's look-up by hash."""
 
 
 class ApiListenError(Exception):
@@ -54,16 +56,19 @@ class ApiListenError(Exception):
 
 
 def create_application(context: ApiContext) -> web.Application:
-    """Return the application with every route and page; nothing listens yet."""
+    """Return the application with its routes and pages; nothing listens yet."""
     app = web.Application(middlewares=[answer, lost_as_page], client_max_size=MAX_HTTP_BODY_BYTES)
     app[CONTEXT] = context
+    is_whole = not context.config.detect_only
     for route in ROUTES:
-        app.router.add_route(route.method, route.path, route.handler)
-    app.router.add_get(OPENAPI_PATH, _get_openapi)
+        if is_whole or route.path in DETECT_ONLY_PATHS:
+            app.router.add_route(route.method, route.path, route.handler)
     app.on_cleanup.append(_close_uploads)
     add_pages(app)
     _answer_head(app.router)
-    app.router.add_route("*", MISSING_OBJECTS, _refuse_method)
+    if is_whole:
+        app.router.add_get(OPENAPI_PATH, _get_openapi)
+        app.router.add_route("*", MISSING_OBJECTS, _refuse_method)
     return app
 
 

@@ -258,6 +258,7 @@ class Node:
                 port=self.config.api.port,
                 token=self._keys.api_token,
                 read_token=self.config.api_read_token,
+                detect_only=self.config.api_detect_only,
                 tokens=Tokens(self.config.layout.tokens),
                 origins=frozenset(self.config.api_origins),
                 admin=AdminAccess(token=self._keys.admin_token, networks=self.config.api_admin),

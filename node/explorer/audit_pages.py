@@ -1,4 +1,4 @@
-"""The page on which people check a picture, a proof file, or both together."""
+"""The page on which people check an image, a proof file, or both together. `/audit` and `/detect` both show it."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from .proof_check import check_proof, is_proof
 
 async def audit_form(request: web.Request) -> web.Response:
     """The page on which files are dropped."""
-    return await show_page(request, "audit.html", result=None, proof=None, held=set())
+    return await show_page(request, "detect.html", result=None, proof=None)
 
 
-async def audit_image(request: web.Request) -> web.Response:
-    """What this node says of a picture, of a proof file, or of both together."""
+async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStatus.OK) -> web.Response:
+    """What this node says of an image, of a proof file, or of both together."""
     files = await uploaded_files(request)
     image, proof = files.get("image", b""), files.get("proof", b"")
-    if is_proof(image) and not proof:  # dropped or chosen where the picture belongs
+    if is_proof(image) and not proof:  # dropped or chosen where the image belongs
         image, proof = b"", image
     if not image and not proof:
         raise bad_request("image", expected="a file", got="none; choose one and try again")
@@ -38,11 +38,12 @@ async def audit_image(request: web.Request) -> web.Response:
         lookup = None if found is None else found.lookup
         result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
     checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
-    names = _shown(result, checked)
-    held = await context.reader.run(
-        lambda: {name for name in names if is_held(context.objects, bytes.fromhex(name))}
-    )
-    return await show_page(request, "audit.html", result=result, proof=checked, held=held, detection=found)
+    shown = _shown(found, checked)
+    held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
+    page = await show_page(request, "detect.html", result=result, proof=checked, held=held, detection=found)
+    if image and found is None:
+        page.set_status(unreadable_status)
+    return page
 
 
 async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:
@@ -56,8 +57,7 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
     return checked.upload, checked.detection
 
 
-def _shown(result: dict[str, Any] | None, proof: dict[str, Any] | None) -> list[str]:
-    """Return the file hashes of the registered pictures that the answer shows."""
-    found = [] if result is None else result["claims"] or [item["claim"] for item in result["nearest"]]
-    names = [claim["file_hash"] for claim in found if not claim["pruned"]]
-    return names if proof is None or "file_hash" not in proof else [*names, proof["file_hash"]]
+def _shown(found: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:
+    """Return the file hashes of the registered images that the answer shows."""
+    shown = [] if found is None or found.registration is None else [found.registration.file_hash]
+    return shown if proof is None or "file_hash" not in proof else [*shown, bytes.fromhex(proof["file_hash"])]

@@ -6,24 +6,23 @@ An image comes here only when its visitor sends it. The exact look-up before tha
 
 from __future__ import annotations
 
+from http import HTTPStatus
 from typing import Final
 
 from aiohttp import web
 
-from ..api.handlers.context import context_of
-from ..api.handlers.detection import check_upload
-from .frame import Page, show_page, uploaded_picture
+from .audit_pages import audit_form, audit_image
+from .frame import Page
 
 
 async def detect_form(request: web.Request) -> web.Response:
     """The page on which an image is dropped."""
-    return await show_page(request, "detect.html", found=None)
+    return await audit_form(request)
 
 
 async def detect_picture(request: web.Request) -> web.Response:
-    """The verdict on an image that was sent."""
-    checked = await check_upload(context_of(request), await uploaded_picture(request))
-    return await show_page(request, "detect.html", found=checked.detection)
+    """The verdict on an image or a proof file that was sent."""
+    return await audit_image(request, unreadable_status=HTTPStatus.BAD_REQUEST)
 
 
 PAGES: Final[tuple[tuple[str, str, Page], ...]] = (

@@ -28,8 +28,8 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
     context = context_of(request)
     found = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
     names = {key.hex(): name for key, name in found.items()}
-    status = live_status(context.node)
-    text = render(template, status=status, path=request.path, root=root_of(request), names=names, **values)
+    values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
+    text = render(template, path=request.path, root=root_of(request), names=names, **values)
     return web.Response(text=text, content_type="text/html")
 
 

@@ -17,7 +17,7 @@ from ..api.base.parameters import path_hash, query_uint, read_uint
 from ..api.base.problems import bad_request, not_found
 from ..api.base.searching import judge_missing, search_of
 from ..api.base.snapshot import Snapshot
-from ..api.handlers.context import ApiContext, context_of
+from ..api.handlers.context import CONTEXT, ApiContext, context_of
 from ..api.handlers.read_handlers import read_block_name
 from ..api.views.accounts import account_view, proposals_view, roles_view
 from ..api.views.blocks import block_view, find_block
@@ -259,6 +259,8 @@ def add_pages(app: web.Application) -> None:
     app[FIRST_PAGE] = FirstPage()
     app[CATALOGUE] = Catalogue()
     add_thumbnails(app)
-    for method, path, handler in (*PAGES, *gallery_pages.PAGES, *detection.PAGES):
+    is_whole = not app[CONTEXT].config.detect_only
+    others = (*PAGES, *gallery_pages.PAGES) if is_whole else (("GET", "/", detection.detect_form),)
+    for method, path, handler in (*others, *detection.PAGES):
         app.router.add_route(method, path, as_page(handler))
     app.router.add_get("/static/{name}", static)

@@ -6,6 +6,7 @@ Owns the Jinja environment: everything is escaped, and a name that a page forgot
 from __future__ import annotations
 
 import hashlib
+import re
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
+from ...media.verdict.wording import on_date, sentence
 from .terms import TERMS
 
 FOLDER: Final = Path(__file__).parent
@@ -26,6 +28,11 @@ YEAR_9999_MS: Final = 253_402_300_799_000
 def short(text: str) -> str:
     """Return the first digits of a hash; a leading run of zeros, as work makes it, is kept."""
     return text if len(text) <= SHORT_CHARACTERS else text[:SHORT_CHARACTERS] + "…"
+
+
+def short_hashes(text: str) -> str:
+    """Return a sentence with every hash in it shortened."""
+    return re.sub("[0-9a-f]{64}", lambda found: short(found[0]), text)
 
 
 def when(time_ms: int) -> str:
@@ -76,6 +83,7 @@ def environment() -> Environment:
         lstrip_blocks=True,
     )
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
+    made.filters.update(on_date=on_date, sentence=sentence, short_hashes=short_hashes)
     made.globals.update(static_version=static_version(), terms=TERMS)
     return made
 

@@ -21,9 +21,9 @@ TERMS: Final[Mapping[str, str]] = MappingProxyType(
         "file hash": "A fingerprint of the file's bytes. Saving the picture anew gives another one.",
         "filter": "Leaves out generated faces that are too close to a real person of the training data.",
         "generator index": "The number from which the model made this face; with the batch's seed, it can make it again.",
-        "look": "A rough fingerprint of 256 bits that stays nearly the same when a picture is resized or saved anew.",
         "middle": "The face whose look has most in common with the others of its cluster.",
         "mining": "Searching for the number that seals a block. It limits how fast blocks come; nobody is paid for it.",
+        "perceptual hash": "A fingerprint of 256 bits that stays nearly the same when an image is resized or re-encoded.",
         "pixel hash": "A fingerprint of the picture's dots. Changing a single one gives another fingerprint.",
         "proof": "A small file that shows who registered this image and when. Anybody can check it without this node.",
         "spread": "A small spread means that the faces of a cluster are nearly the same, a large one that they only share "

@@ -96,6 +96,9 @@ class NodeConfig:
         (), listed(PATTERN), "addresses, beside this machine's own, from which peers may be changed"
     )
     api_read_token: bool = _setting(default=False, kind=FLAG, about="whether reads need the token, too")
+    api_detect_only: bool = _setting(
+        default=False, kind=FLAG, about="whether to serve only the page /detect and the routes that it needs"
+    )
     api_origins: tuple[str, ...] = _setting(
         (), listed(ORIGIN), "origins whose pages may read the API; * for all"
     )

@@ -32,7 +32,7 @@ async def test_a_picture_is_looked_up_by_its_hash_and_sent_only_by_its_button() 
         with Image.open(io.BytesIO(told.pictures[0].data)) as opened:
             opened.save(again := io.BytesIO(), "PNG", compress_level=0)
         assert file_hash(again.getvalue()) != told.pictures[0].file_hash
-        assert "is registered here as synthetic" in await look_up(page, again.getvalue())
+        assert "is registered here as AI-generated" in await look_up(page, again.getvalue())
         stranger = make_picture(900, side=64).data
         assert "is not registered here" in await look_up(page, stranger)
         for length in (55, 56, 63, 64, 1000):  # where SHA-256 pads differently

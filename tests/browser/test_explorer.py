@@ -49,7 +49,7 @@ async def test_a_dropped_image_is_verified_without_asking_anybody_else(tmp_path:
         page = await context.new_page()
         await page.goto(f"{served.server.url}/audit")
         assert await _drop(page, {"face.png": told.pictures[2].data}) == "verified"
-        assert await page.locator("section.verdict h2").inner_text() == "Verified"
+        assert "This image is AI-generated" in await page.locator("section.verdict h2").inner_text()
         assert await _drop(page, {"face.png": altered(told.pictures[2]).data}) == "altered"
         assert await _drop(page, {"face.png": make_picture(500).data}) == "not-found"
         await page.goto(f"{served.server.url}/network")  # any page takes files

@@ -1,22 +1,34 @@
-"""The page that tells everybody whether a picture is synthetic, as it answers without a browser."""
+"""The page that tells everybody whether an image is AI-generated, as it answers without a browser."""
 
+import io
 import re
+from pathlib import Path
+from urllib.parse import urljoin
 
 import aiohttp
+from PIL import Image
 
-from support.api import Served, register, serve
+from facechain.node.api.routes import ROUTES
+from support.api import TOKEN, Served, register, serve, write_objects
+from support.chain import SUBMITTER
+from support.credentials import action, created, edited, maker
 from support.marking import marker
-from support.pictures import altered, make_picture
+from support.pictures import altered, describe, make_picture, picture_batch
+from support.portrait import portrait_file
 
 
-async def ask(served: Served, data: bytes) -> tuple[int, str]:
+async def ask(served: Served, data: bytes, path: str = "/detect") -> tuple[int, str]:
     form = aiohttp.FormData()
     form.add_field("image", data, filename="a.png", content_type="image/png")
-    async with served.session.post(f"{served.server.url}/detect", data=form) as response:
+    async with served.session.post(served.server.url + path, data=form) as response:
         return response.status, await response.text()
 
 
-async def test_each_layer_is_told_and_nothing_needs_an_account() -> None:
+def answer_of(page: str) -> str:
+    return page[page.index('<section class="verdict') : page.index('<form class="drop')]
+
+
+async def test_both_addresses_give_one_answer_and_nothing_needs_an_account() -> None:
     async with serve() as served:
         told = await register(served.node)
         assert "leaves your device only when" in await served.page("/detect")
@@ -30,5 +42,68 @@ async def test_each_layer_is_told_and_nothing_needs_an_account() -> None:
         ):
             status, page = await ask(served, data)
             assert (status, re.findall('data-finding="([a-z-]+)"', page)) == (200, [finding])
-            assert words in page
-        assert (await ask(served, b"no picture"))[0] == 400
+            assert words in re.findall("<h2.*?</h2>", page)[0]
+            assert answer_of((await ask(served, data, "/audit"))[1]) == answer_of(page)
+        status, page = await ask(served, b"no picture")
+        assert (status, "cannot be read as an image" in page) == (400, True)
+        proof = await served.get_bytes(f"/v1/evidence/{told.pictures[0].pixel_hash.hex()}")
+        assert 'data-proof="verified"' in (await ask(served, proof))[1]
+
+
+async def test_a_changed_region_is_highlighted_in_both_images(tmp_path: Path) -> None:
+    original = describe(portrait_file(3, side=384))
+    with Image.open(io.BytesIO(original.data)) as opened:
+        opened.paste("red", (130, 130, 150, 150))
+        opened.resize((768, 768)).save(copy := io.BytesIO(), "PNG")
+    async with serve(objects=tmp_path) as served:
+        await served.node.put(SUBMITTER, *picture_batch([original]))
+        await served.node.seal()
+        write_objects(tmp_path, [original])
+        _, page = await ask(served, copy.getvalue())
+        assert f'src="./thumbnail/{original.file_hash.hex()}"' in page
+        assert not re.search("[0-9a-f]{64}", re.sub("<.*?>", "", answer_of(page).partition("<details")[0]))
+        assert "style=" not in page  # the content security policy would ignore it
+        for side, size, middle in (("image", 768, 280), ("reference", 384, 140)):
+            box = r'<rect x="(\d+)" y="(\d+)" width="(\d+)" height="(\d+)"'
+            (found,) = re.findall(rf'viewBox="0 0 {size} {size}"[^>]*"{side}">\s*{box}', page)
+            left, top, width, height = map(int, found)
+            assert left < middle < left + width < size * 0.6
+            assert top < middle < top + height < size * 0.6
+        assert "data-regions" not in (await ask(served, original.data))[1]
+
+
+async def test_the_signer_of_each_step_is_named_as_text() -> None:
+    generated = created(maker("Example Generator"), "trainedAlgorithmicMedia")
+    async with serve() as served:
+        _, page = await ask(served, edited(maker("<b>Editor"), generated, action("cropped")))
+    assert re.findall(r"<li><b>(.*?):</b>\s*signed by someone who calls themselves ([^<\n]+)", page) == [
+        ("This file", "&lt;b&gt;Editor"),
+        ("Earlier version", "Example Generator"),
+    ]
+
+
+async def test_a_node_can_serve_only_this_page(tmp_path: Path) -> None:
+    async with serve(objects=tmp_path, detect_only=True) as served:
+        told = await register(served.node)
+        write_objects(tmp_path, told.pictures)
+        first, url = told.pictures[0], served.server.url
+        pages = [await served.page("/"), await served.page("/detect")]
+        pages += [(await ask(served, data))[1] for data in (first.data, altered(first).data, b"text", b"")]
+        assert 'data-finding="marked"' in pages[2]
+        links = {link for page in pages for link in re.findall(r'(?:src|href|action)="(\./[^"]*)', page)}
+        assert f"./thumbnail/{first.file_hash.hex()}" in links
+        for link in (*links, "./healthz"):
+            async with served.session.get(urljoin(url, link)) as response:
+                assert (link, response.status) == (link, 200)
+        hashes = {"hashes": [first.pixel_hash.hex()]}
+        async with served.session.post(f"{url}/v1/look-ups", json=hashes) as response:
+            assert (await response.json())["images"][0]["claims"] == 1
+
+        others = [(row.method, row.path) for row in ROUTES if row.path not in {"/healthz", "/v1/look-ups"}]
+        others += [("GET", path) for path in ("/audit", "/network", "/gallery", "/block/1", "/openapi.json")]
+        for method, path in others:
+            target = url + re.sub("{.*?}", first.pixel_hash.hex(), path)
+            headers = {"Authorization": f"Bearer {TOKEN}"}
+            async with served.session.request(method, target, headers=headers) as response:
+                assert (path, response.status) == (path, 404)
+                assert (await response.text()).count("no-such-path") == 1

@@ -66,6 +66,8 @@ class ApiConfig:
     token: str
     read_token: bool = False
     """Whether reads need the token, too (`/healthz` never does)."""
+    detect_only: bool = False
+    """Whether to serve only the page `/detect` and the routes that it needs."""
     tokens: Tokens = field(default_factory=Tokens)
     """Beside `token` and the operator's: those with names."""
     origins: frozenset[str] = frozenset()

@@ -1,4 +1,4 @@
-// Looks a picture up by its hashes, which are computed here: the picture itself stays on the device until its owner sends it.
+// Looks an image up by its hashes, which are computed here: the image itself stays on the device until its owner sends it.
 "use strict";
 
 const PIXELS_MAX = 100_000_000;
@@ -110,38 +110,24 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
   const said = form.querySelector("[role=status]");
   const ask = async () => {
     const [file] = input.files;
-    if (!file) return;
+    said.textContent = "";
+    if (!file || /\.fc(proof|absence)$/i.test(file.name)) return;
     said.textContent = "Looking it up by its hash…";
     try {
       const found = await lookUp(file);
       if (file !== input.files[0]) return;
       said.textContent = found
-        ? "This exact picture is registered here as synthetic. "
-        : "This exact picture is not registered here. It may still be a changed copy, or carry marks: send it to find out.";
-      if (found) {
+        ? "This exact image is registered here as AI-generated. Check it to see who says so. "
+        : "This exact image is not registered here. It may still be an edited copy or carry a mark: check it to find out.";
+      if (found && !("detectOnly" in document.documentElement.dataset)) {
         const link = document.createElement("a");
         link.href = `${document.documentElement.dataset.root}image/${found.hash}`;
-        link.textContent = `See who claims that (${found.headline})`;
+        link.textContent = `See the registration (${found.headline})`;
         said.append(link);
       }
     } catch {
       said.textContent = "It could not be looked up by its hash.";
     }
   };
-  const over = (event) => {
-    event.preventDefault();
-    form.classList.add("over");
-  };
-  form.addEventListener("dragenter", over);
-  form.addEventListener("dragover", over);
-  form.addEventListener("dragleave", () => form.classList.remove("over"));
-  form.addEventListener("drop", (event) => {
-    event.preventDefault();
-    form.classList.remove("over");
-    if (event.dataTransfer.files.length > 0) {
-      input.files = event.dataTransfer.files;
-      ask();
-    }
-  });
   input.addEventListener("change", ask);
 }

@@ -3,7 +3,7 @@
 
 const root = document.documentElement.dataset.root;
 
-// A picture, a proof file or both can be dropped anywhere. They go to the page's own form, or to the audit.
+// An image, a proof file or both can be dropped anywhere. They go to the page's own form, or to /detect.
 {
   const carriesFiles = (event) => event.dataTransfer !== null && event.dataTransfer.types.includes("Files");
   const mark = (isOver) => document.documentElement.classList.toggle("over", isOver);
@@ -16,11 +16,10 @@ const root = document.documentElement.dataset.root;
     const transfer = new DataTransfer();
     if (files.length > 0) transfer.items.add(files[0]);
     input.files = transfer.files;
-    input.required = false;
   };
   const ownForm = () => {
     const form = Object.assign(document.createElement("form"), {
-      action: `${root}audit`, method: "post", enctype: "multipart/form-data", hidden: true,
+      action: `${root}detect`, method: "post", enctype: "multipart/form-data", hidden: true,
     });
     document.body.append(form);
     return form;
@@ -35,20 +34,18 @@ const root = document.documentElement.dataset.root;
   });
   document.addEventListener("drop", (event) => {
     mark(false);
-    if (!carriesFiles(event) || event.defaultPrevented) return;
+    if (!carriesFiles(event)) return;
     event.preventDefault();
-    const asking = document.querySelector("form[data-detect] input[type=file]");
-    if (asking) { // that page sends nothing before it is told to
-      asking.files = event.dataTransfer.files;
-      asking.dispatchEvent(new Event("change"));
-      return;
-    }
     const files = [...event.dataTransfer.files];
     const isProof = (file) => /\.fc(proof|absence)$/i.test(file.name);
-    const form = document.querySelector("form[data-drop]") || ownForm();
-    put(form, "image", files.filter((file) => !isProof(file)));
-    if (files.some(isProof)) put(form, "proof", files.filter(isProof));
-    form.requestSubmit();
+    const images = files.filter((file) => !isProof(file));
+    const proofs = files.filter(isProof);
+    const form = document.querySelector("form[data-drop], form[data-detect]") || ownForm();
+    put(form, "image", images.length > 0 ? images : proofs);
+    if (images.length > 0 && proofs.length > 0) put(form, "proof", proofs);
+    // That form sends nothing before its button is pressed.
+    if (form.matches("[data-detect]")) form.elements.image.dispatchEvent(new Event("change"));
+    else form.requestSubmit();
   });
   for (const input of document.querySelectorAll("form[data-drop] input[name=image]")) {
     input.addEventListener("change", () => {

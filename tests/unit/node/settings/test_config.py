@@ -68,6 +68,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_workers = 3
         api_token_file = "token"
         api_read_token = true
+        api_detect_only = true
         api_origins = ["https://museum.example", "*"]
         api_admin_token_file = "admin"
         api_admin = ["192.0.2.0/24"]
@@ -101,6 +102,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         mining_workers=3,
         api_token_file=tmp_path / "etc" / "token",
         api_read_token=True,
+        api_detect_only=True,
         api_origins=("https://museum.example", "*"),
         api_admin_token_file=tmp_path / "etc" / "admin",
         api_admin=(PeerPattern(network=IPv4Network("192.0.2.0/24")),),
