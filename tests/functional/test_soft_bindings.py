@@ -10,12 +10,14 @@ import aiohttp
 import c2pa
 import numpy as np
 import pytest
-from PIL import Image
+from PIL import ExifTags, Image
 
 from facechain.media.marks.iscc import fingerprint, soft_binding
 from facechain.media.marks.manifest_store import find_store, newest_alone, read_manifest
+from facechain.media.marks.reading import read_watermarks
 from facechain.media.marks.source_field import add_source
 from facechain.media.marks.trustmark_code import TRUSTMARK, binding_of
+from facechain.media.marks.trustmark_reader import TrustMarkReader
 from facechain.media.pixels.image import decode_image
 from facechain.media.watermark.embedding import embed
 from facechain.media.watermark_code import watermark_code
@@ -159,6 +161,35 @@ async def test_what_is_left_of_a_watermarked_picture_leads_to_its_manifest(tmp_p
             page = await response.text()
         assert 'data-finding="altered"' in page
         assert "only the watermark leads to one" in page
+
+
+def watermarked(number: int) -> np.ndarray:
+    """Return a portrait with the watermark of the first image of `make_image_batch`."""
+    sealed = embed(make_portrait(384, seed=number), watermark_code(seed("batch"), 0))
+    return np.frombuffer(sealed.rgb, np.uint8).reshape(384, 384, 3)
+
+
+async def test_a_watermark_counts_in_either_orientation_but_not_in_another_image(tmp_path: Path) -> None:
+    with marker() as mark:
+        data = mark(encode_png(watermarked(5)))
+    name, code = read_manifest(find_store(data) or b"").id, watermark_code(seed("batch"), 0)
+    write_objects(tmp_path, (describe(data),))
+    part, exif = Image.fromarray(watermarked(5)[50:334, 50:334]), Image.Exif()
+    exif[ExifTags.Base.Orientation] = 6
+    async with serve(objects=tmp_path) as served:
+        await served.node.put(SUBMITTER, *make_image_batch([data]))
+        await served.node.seal()
+        other = encode_png(watermarked(2))
+        assert read_watermarks(other, TrustMarkReader(None, print))["watermark"] == code.hex()
+        assert await by_content(served, other) == []
+        # Commit a9bab1c watermarked the pixels as they are stored; now it is done as they are displayed.
+        for form, stored in (("PNG", part), ("WEBP", part), ("PNG", part.rotate(90))):
+            stored.save(buffer := io.BytesIO(), form, exif=exif, lossless=True)
+            turned = buffer.getvalue()
+            assert [found for found, _ in await by_content(served, turned)] == [name]
+            assert read_watermarks(turned, TrustMarkReader(None, print))["watermark"] == code.hex()
+            _, answer, _ = await served.post(turned, content_type="image/png", token=None, path="/v1/detect")
+            assert (answer["result"], answer["match"]["has_watermark"]) == ("altered", True)
 
 
 async def test_a_value_that_a_reader_of_trustmarks_found_leads_to_the_manifest(tmp_path: Path) -> None:

@@ -18,8 +18,10 @@ from aiohttp import web
 from ....media.marks.iscc_units import INSTANCE_CODE, UNIT_HEAD_BYTES, score_of
 from ....media.marks.manifest_store import FINGERPRINT, newest_alone
 from ....media.marks.trustmark_code import TRUSTMARK
-from ....media.pixels.image import ImageRejected, decode_for_look, decode_image, file_hash, pixel_hash
-from ....media.pixels.query_transforms import read_again
+from ....media.matching.candidates import COMPARED_MAX, NOMINATED_MAX
+from ....media.matching.comparison import Outcome
+from ....media.pixels.image import ImageRejected, Pixels
+from ....media.verdict.audited_image import AuditedImage, examine_image
 from ...blocks.index import RecordPlace
 from ...blocks.likeness import Wanted
 from ..base.caching import tagged
@@ -40,8 +42,9 @@ from ..views.images import near_looks
 from ..views.watermarks import watermark_view
 from .binding_values import ALGORITHMS, check_algorithm, read_iscc, read_trustmark
 from .context import ApiContext, context_of
+from .near_duplicates import compare_registered
 from .object_handlers import held_objects
-from .watermark_search import find_watermark
+from .watermark_search import read_watermark
 
 MANIFEST: Final = "application/c2pa"
 FLAGS: Final = {"true": True, "false": False}
@@ -54,6 +57,8 @@ class Match:
     file_hash: bytes
     score: int
     """100 for the same pixels, 0 for none in common."""
+    pixel_hash: bytes = b""
+    """Empty where only a manifest led to it."""
 
 
 async def get_algorithms(_request: web.Request) -> web.Response:
@@ -87,11 +92,8 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
             expected="image/*",
         )
     data = await read_body(request, context.config.read_body_seconds)
-    wanted = await context.uploads.run(data, _examine)
-    found = await context.reader.view(lambda snapshot: list(_copies(snapshot, wanted, limit)))
-    watermark = None if found else await find_watermark(context, data)
-    if watermark is not None:
-        found = await _with_watermark(context, watermark.code, round(100 * (1 - watermark.errors)))
+    async with context.uploads.turn(data):
+        found = await _originals(context, data)
     hint, algorithm = request.query.get("hintValue"), request.query.get("hintAlg")
     if hint is not None and algorithm in ALGORITHMS:
         found += await _with_binding(context, algorithm, hint)
@@ -158,8 +160,15 @@ async def _with_binding(context: ApiContext, algorithm: object, value: object) -
 async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[Match]:
     """Return the images that the 8 bytes of a watermark name."""
     named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
-    hashes = (bytes.fromhex(item["file_hash"]) for item in named["claims"] if not item["pruned"])
-    return [Match(file_hash=digest, score=score) for digest in hashes]
+    return [
+        Match(
+            file_hash=bytes.fromhex(item["file_hash"]),
+            score=score,
+            pixel_hash=bytes.fromhex(item["pixel_hash"]),
+        )
+        for item in named["claims"]
+        if not item["pruned"]
+    ]
 
 
 async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:
@@ -176,46 +185,62 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
     return await context.reader.run(lambda: list(search()))
 
 
-def _match(digest: bytes, distance: int) -> Match:
-    return Match(file_hash=digest, score=round(100 * (1 - distance / LOOK_BITS)))
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Picture:
-    """A picture that came, as it is looked for."""
-
-    file_hash: bytes
-    pixel_hash: bytes | None
-    looks: tuple[Wanted, ...]
-
-
-def _examine(data: bytes) -> _Picture:
-    pixels, digest = None, None
+async def _originals(context: ApiContext, data: bytes) -> list[Match]:
+    """Return the registered images with these pixels, else those that it is a copy of. Call it during a turn."""
+    work = context.uploads.work
     try:
-        pixels = decode_image(data)
-        digest = pixel_hash(pixels)
+        image = await work(lambda: examine_image(data, "image"))
     except ImageRejected as error:
-        pixels = decode_for_look(data)
-        if pixels is None:
-            raise bad_request("body", expected="a picture", got=error.got) from error
-    looks = (Wanted(look=item.look, max_distance=item.match_distance) for item in read_again(pixels))
-    return _Picture(file_hash=file_hash(data), pixel_hash=digest, looks=tuple(looks))
+        raise bad_request("body", expected="a picture", got=error.got) from error
+    found, pixels = await context.reader.view(lambda snapshot: _exact(snapshot, image)), image.pixels
+    if found or pixels is None:
+        return found
+    readings = await work(image.readings)
+    wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
+    near = await context.reader.view(lambda snapshot: _near(snapshot, wanted))
+    found = await _without_different(context, pixels, near)
+    watermark = None if found else await work(lambda: read_watermark(data, pixels))
+    if watermark is None:
+        return found
+    named = await _with_watermark(context, watermark.code, round(100 * (1 - watermark.errors)))
+    return await _without_different(context, pixels, named)
 
 
-def _copies(snapshot: Snapshot, wanted: _Picture, limit: int) -> Iterator[Match]:
-    """Yield the registered images with the same pixels, or else those that look like it."""
+async def _without_different(context: ApiContext, pixels: Pixels, nominated: list[Match]) -> list[Match]:
+    """Compare the first of the nominated files with an image, and return those that are not ruled out."""
+    distinct = {match.file_hash: match for match in nominated}
+    kept = []
+    for match in list(distinct.values())[:COMPARED_MAX]:
+        found = await compare_registered(
+            context, pixels, file_hash=match.file_hash, pixel_hash=match.pixel_hash
+        )
+        if found is not None and found.outcome is not Outcome.DIFFERENT:
+            kept.append(match)
+    return kept
+
+
+def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
+    """Return the registered images with the same pixels, or else the same bytes."""
     places: tuple[RecordPlace, ...] = ()
-    if wanted.pixel_hash is not None:
-        places = snapshot.chain.claims_of_pixels(wanted.pixel_hash, limit=CLAIMS_MAX)
-    places = places or snapshot.chain.claims_of_file(wanted.file_hash, limit=CLAIMS_MAX)
-    found = [(0, place) for place in places]
-    if not found and wanted.looks:
-        near = near_looks(snapshot, wanted.looks, limit=min(limit, MATCHES_MAX))[0]
-        found = [(item.distance, item.place) for item in near]
+    if image.pixel_hash is not None:
+        places = snapshot.chain.claims_of_pixels(image.pixel_hash, limit=CLAIMS_MAX)
+    places = places or snapshot.chain.claims_of_file(image.file_hash, limit=CLAIMS_MAX)
+    return list(_matches(snapshot, ((0, place) for place in places)))
+
+
+def _near(snapshot: Snapshot, wanted: list[Wanted]) -> list[Match]:
+    """Return the registered images with a near perceptual hash, the nearest first."""
+    near = near_looks(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
+    return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
+
+
+def _matches(snapshot: Snapshot, found: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
+    """Yield a match for each distance and place, except in pruned batches."""
     for distance, place in found:
         opened = snapshot.batches.open(snapshot.chain, place.place)
         if opened is not None:
-            yield _match(opened.records[place.record].file_hash, distance)
+            record, score = opened.records[place.record], round(100 * (1 - distance / LOOK_BITS))
+            yield Match(file_hash=record.file_hash, score=score, pixel_hash=record.pixel_hash)
 
 
 def _registered(snapshot: Snapshot, digests: Iterable[bytes]) -> list[bytes]:
