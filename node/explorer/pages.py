@@ -160,7 +160,9 @@ async def image(request: web.Request) -> web.Response:
 
 
 def _first(image: Any) -> Any | None:
-    """Return the claim to tell about: the oldest that stands as the image does; None when none has a record here."""
+    """Return the claim to tell about: the oldest that stands as the image does; None when the oldest has no record here."""
+    if image["result"] is None:
+        return None
     kept = [claim for claim in image["claims"] if not claim["pruned"]]
     alike = (item for item in kept if standing_view([item])["result"] == image["result"])
     return next(alike, next(iter(kept), None))

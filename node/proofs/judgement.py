@@ -32,15 +32,16 @@ def judge_places(
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
     """Judge an image by the places of its registrations, the oldest first; return also those that were judged.
 
-    The others lie in bodies that this node no longer keeps. ``distance``, ``change`` and ``search`` are as in
-    `consensus.audit.judgement.judge`.
+    The others lie in bodies that this node no longer keeps. The oldest decides, so without it none is judged.
+    ``distance``, ``change`` and ``search`` are as in `consensus.audit.judgement.judge`.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):
         try:
             found[place] = Evidence.decode(build_evidence(chain, place))
         except EvidenceUnavailable:
-            continue
+            if not found:
+                break
     own = Own(block=chain.tip_hash())
     judgement = judge(tuple(found.values()), subject, own, distance=distance, change=change, search=search)
     return judgement, tuple(found)

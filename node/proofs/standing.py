@@ -49,7 +49,7 @@ class Standings:
         self._behind: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
 
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
-        """Judge an image by all registrations of its pixels; None when this node keeps the records of none."""
+        """Judge an image by all registrations of its pixels; None when this node dropped the oldest, which decides."""
         places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
         names = names_of(self._chain, self._state) if len(places) > 1 else {}
         found = []
@@ -58,6 +58,8 @@ class Standings:
             if reasons is not None and batch is not None:
                 author = author_label(batch.said.author, names.get(batch.said.author))
                 found.append(Registration(reasons=reasons, author=author))
+            elif not found:
+                break
         return outcome_of(found) if found else None
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:

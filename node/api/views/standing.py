@@ -17,7 +17,7 @@ def reasons_view(reasons: Iterable[Reason]) -> list[JsonObject]:
 
 
 def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | None = None) -> JsonObject:
-    """Judge an image by its claims, the oldest first; null for all when this node dropped their records."""
+    """Judge an image by its claims, the oldest first; null for all when this node dropped the oldest, which decides."""
     registrations = [
         Registration(
             reasons=tuple(_reason(item) for item in claim["reasons"]),
@@ -27,7 +27,7 @@ def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | Non
         for claim in claims
         if not claim["pruned"]
     ]
-    return outcome_view(outcome_of(registrations) if registrations else None)
+    return outcome_view(outcome_of(registrations) if registrations and not claims[0]["pruned"] else None)
 
 
 def outcome_view(outcome: Outcome | None) -> JsonObject:

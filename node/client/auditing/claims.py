@@ -158,7 +158,10 @@ async def _fetch(
     ask: Callable[[bytes, int], Awaitable[bytes]],
     ready: tuple[bytes, ...] | None = None,
 ) -> tuple[Claims, str]:
-    """Return the evidence of all claims that the node can prove, the oldest first, and why it lacks that of others."""
+    """Return the evidence of all claims that the node can prove, the oldest first, and why it lacks that of others.
+
+    The oldest claim decides, so none counts if the node dropped that one.
+    """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.base.errors import DecodeError
 
@@ -172,6 +175,8 @@ async def _fetch(
         except NotFoundError as error:
             # The node has just named this claim: it is registered, but this node dropped what proves it.
             missing = error.message
+            if number == 0:
+                break
         except DecodeError as error:
             failure = error
     if failure is not None and not found:

@@ -42,7 +42,8 @@ class RemoteRegistry:
         """Judge the registrations of the pixels, or for a lossy format those of the file."""
         image = self.image
         found = await self._judge(image.digest, image.subject, self.ready)
-        if image.is_lossy and not found.proofs:
+        search = found.judgement.search
+        if image.is_lossy and not found.proofs and not (search and search.unproven):
             found = await self._judge(image.file_hash, Subject(file_hash=image.file_hash))
         self.proofs[None] = found.proofs
         return found.judgement
