@@ -104,6 +104,7 @@ def _without_origin(manifest: ManifestFacts, active: Step) -> SignalResult:
         if manifest.is_broken
         else "",
         note=f"It {changed}." if manifest.is_broken else "",
+        warning=f"This image {changed}" if manifest.is_broken else "",
     )
 
 

@@ -96,6 +96,8 @@ class SignalResult:
     """The sentence that heads the answer if this signal decides."""
     note: str = ""
     """The sentence that is added if another signal overrules this one."""
+    warning: str = ""
+    """A clause that opens the headline if another signal decides and finds no mark."""
     confirmed: bool | None = None
     """Whether a comparison shows that the image is a copy; None if the signal is about this very image."""
     is_camera: bool = False

@@ -51,6 +51,9 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
 )
 """For a signal that brings no headline of its own."""
 
+_NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
+"""Results whose headline would hide a `SignalResult.warning`."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoLookup:
@@ -92,7 +95,7 @@ def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection |
     if rejected.code != "image-size":
         return None
     found = make_verdict(file, NoLookup(reason=rejected.diagnostics(), is_decoded=False))
-    return None if found.finding is Finding.CANNOT_TELL else found
+    return None if found.finding is Finding.CANNOT_TELL and not file.manifest.is_broken else found
 
 
 def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_trustmarks: bool) -> list[str]:
@@ -114,12 +117,16 @@ def conclude(layers: Iterable[SignalResult]) -> Detection:
     deciding = min(next(filter(None, meeting)), key=lambda item: not item.headline)
     finding = deciding.finding
     confidences = {item.sure for item in signals if item.finding is finding}
-    others = (item for item in signals if item is not deciding)
+    headline = deciding.headline or HEADLINES[finding]
+    warning = next((item for item in signals if item.warning), None) if finding in _NO_MARK else None
+    if warning is not None:
+        headline = f"{warning.warning}; {headline[0].lower()}{headline[1:]}"
+    others = (item for item in signals if item is not deciding and item is not warning)
     notes = (item.note for item in others if item.finding is not finding or item.sure is None)
     return Detection(
         finding=finding,
         sure=next((level for level in Confidence if level in confidences), None),
-        headline=deciding.headline or HEADLINES[finding],
+        headline=headline,
         layers=signals,
         confirmed=deciding.confirmed,
         notes=tuple(dict.fromkeys(note for note in notes if note and not _repeats(note, deciding))),

@@ -1,5 +1,6 @@
 """The command, the page and the JSON route reach the same verdict on copies, forgeries and withdrawals."""
 
+import asyncio
 import io
 import json
 import re
@@ -8,18 +9,24 @@ import urllib.request
 from PIL import Image
 
 from facechain.cli.main import run
-from facechain.media.pixels.image import decode_image
+from facechain.consensus.payloads import Retract
+from facechain.media.marks.source_field import add_source
+from facechain.media.pixels.image import MAX_SIDE_PIXELS, decode_image
 from facechain.media.watermark import read
 from facechain.media.watermark.embedding import embed
+from facechain.node.api.views import images
+from facechain.node.maintenance.prune import prune_store
 from support.answers import check_answer
+from support.chain import PRODUCER, SUBMITTER
 from support.commands import output
-from support.credentials import created, maker
+from support.credentials import action, created, maker, signed
+from support.pictures import make_picture, picture_batch
 from support.portrait import make_portrait, picture_of, portrait_file
 from support.submitting import submit
 
 
-def post(url, data, kind):
-    """Post without a token."""
+def request(url, data=None, kind="image/png"):
+    """Get, or post `data`, without a token."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with opener.open(urllib.request.Request(url, data, {"Content-Type": kind})) as answer:
         return answer.read().decode()
@@ -30,15 +37,18 @@ def verdict(keeper, capsys, path):
     capsys.readouterr()
     run(["detect", str(path), "--json"])
     found, data = json.loads(capsys.readouterr().out), path.read_bytes()
-    answer = json.loads(post(f"{keeper.url}/v1/detect", data, "image/png"))
+    answer = json.loads(request(f"{keeper.url}/v1/detect", data, "image/png"))
     check_answer("POST", "/v1/detect", answer)
     for key in ("result", "headline", "confirmed", "match", "registration"):
         assert answer[key] == found[key]
+    assert re.findall('data-finding="([a-z-]+)"', page_of(keeper, data)) == [found["result"]]
+    return found
+
+
+def page_of(keeper, data):
     head = b'--part-7f3a\r\nContent-Disposition: form-data; name="image"; filename="a"\r\n\r\n'
     form = head + data + b"\r\n--part-7f3a--\r\n"
-    page = post(f"{keeper.url}/detect", form, "multipart/form-data; boundary=part-7f3a")
-    assert re.findall('data-finding="([a-z-]+)"', page) == [found["result"]]
-    return found
+    return request(f"{keeper.url}/detect", form, "multipart/form-data; boundary=part-7f3a")
 
 
 def test_a_watermark_only_nominates(keeper, tmp_path, capsys, monkeypatch):
@@ -93,3 +103,77 @@ def test_a_trusted_camera_outranks_a_match_that_only_resembles(keeper, tmp_path,
     found = json.loads(capsys.readouterr().out)
     assert (found["result"], found["sure"]) == ("says-otherwise", "high")
     assert "resembles" in found["notes"][0]
+
+
+def answers(keeper, capsys, path):
+    """Return the answers of the command and of the route."""
+    capsys.readouterr()
+    run(["detect", str(path), "--json"])
+    by_route = request(f"{keeper.url}/v1/detect", path.read_bytes(), "image/png")
+    return json.loads(capsys.readouterr().out), json.loads(by_route)
+
+
+def test_a_later_withdrawal_does_not_decide_once_the_oldest_registration_is_pruned(keeper, tmp_path, capsys):
+    path, picture = tmp_path / "a.png", make_picture(1)
+    path.write_bytes(picture.data)
+    keeper._call(keeper.node.put(SUBMITTER, *picture_batch([picture])))
+    oldest = keeper.node.chain.tree.tip.height
+    payload, header = picture_batch([picture])
+    later = asyncio.run_coroutine_threadsafe(keeper.node.put(PRODUCER, payload, header), keeper._loop).result(
+        30
+    )
+    keeper._call(keeper.node.put(PRODUCER, Retract(target=later.id, record=0, reason="not mine")))
+    prune_store(keeper.node.chain.store, keeper.node.chain.tree.tip.height - oldest)
+    image = json.loads(request(f"{keeper.url}/v1/images/{picture.pixel_hash.hex()}"))
+    assert (image["result"], [claim["pruned"] for claim in image["claims"]]) == (None, [True, False])
+    assert "record not held here" in request(f"{keeper.url}/image/{picture.pixel_hash.hex()}")
+    assert run(["audit", str(path)]) == 8
+    assert run(["audit", picture.pixel_hash.hex()]) == 8
+    for found in answers(keeper, capsys, path):
+        assert found["result"] == "cannot-tell"
+        assert "names a registration but cannot prove it" in found["headline"]
+
+
+def test_a_broken_signature_without_an_origin_is_in_the_headline_of_a_node_without_peers(
+    keeper, tmp_path, capsys
+):
+    data = bytearray(signed(maker("Example Press"), action("created"), data=portrait_file(3, form="JPEG")))
+    data[-20] ^= 1
+    path = tmp_path / "changed.jpg"
+    path.write_bytes(data)
+    changed = "was changed after someone who calls themselves Example Press"
+    assert changed in verdict(keeper, capsys, path)["headline"]
+    keeper.node.connected = []
+    for found in answers(keeper, capsys, path):
+        assert found["result"] == "cannot-tell"
+        assert changed in found["headline"]
+        assert "has no peers" in found["headline"]
+
+
+def test_a_search_that_the_node_did_not_complete_settles_nothing(keeper, tmp_path, capsys, monkeypatch):
+    path = tmp_path / "a.png"
+    path.write_bytes(make_picture(900, side=64).data)
+    assert (run(["audit", str(path)]), run(["detect", str(path)])) == (1, 1)
+    # Only nodes of earlier releases answer so.
+    monkeypatch.setattr(images, "near_looks", lambda *_, **__: ([], 2_000_000, False))
+    for command in ("audit", "detect"):
+        capsys.readouterr()
+        assert run([command, str(path), "--json"]) == 8
+        found = json.loads(capsys.readouterr().out)
+        assert found["result"] == "cannot-tell"
+        assert "did not search all registered images" in found["headline"]
+
+
+def test_the_metadata_of_an_image_beyond_the_limits_is_reported(keeper, tmp_path, capsys):
+    path = tmp_path / "wide.png"
+    Image.new("L", (MAX_SIDE_PIXELS + 1, 8)).save(path)
+    assert run(["detect", str(path)]) == 3
+    path.write_bytes(add_source(path.read_bytes()))
+    found = verdict(keeper, capsys, path)
+    assert (found["result"], found["sure"]) == ("marked", "low")
+    assert found["not_checked"][0].startswith("Watermark and registry were not checked")
+    assert "Watermark and registry were not checked" in page_of(keeper, path.read_bytes())
+    marks = output(capsys, "read", str(path))
+    assert marks["source_field"] == "trainedAlgorithmicMedia"
+    assert run(["read", str(path)]) == 0
+    assert re.search(f"watermark +not checked: .*{MAX_SIDE_PIXELS}", capsys.readouterr().out)
