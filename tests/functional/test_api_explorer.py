@@ -41,7 +41,7 @@ async def test_index_folds_blocks_that_registered_nothing() -> None:
         page = await served.page("/")
         assert '<meta http-equiv="refresh"' in page
         assert f'<a href="./block/7">7</a> to <a href="./block/{block.hash.hex()}">32</a>' in page
-        assert "<b>5 faces</b> in 6 stages of a production, 1 batch" in page
+        assert "<b>5 images</b> in 6 stages of a production, 1 batch" in page
         assert "5 blocks registered nothing" in page
         assert "genesis" in page
         older = await served.page("/?before=4")
@@ -55,7 +55,7 @@ async def test_index_follows_what_it_shows() -> None:
         assert "<b>0</b>" in first
         assert await served.page("/") == first
         await served.node.seal(3)
-        assert "<b>3</b></a> was sealed" in await served.page("/")
+        assert "<b>3</b></a> was mined" in await served.page("/")
         payload, header = picture_batch([make_picture(77)])
         await served.node.put(SUBMITTER, payload, header)
         assert "1 waiting for a block" in await served.page("/")
@@ -63,7 +63,7 @@ async def test_index_follows_what_it_shows() -> None:
 
 async def test_index_shows_the_newest_public_faces_that_stand(tmp_path: Path) -> None:
     async with serve(objects=tmp_path) as served:
-        assert "Newest faces" not in await served.page("/")
+        assert "Newest images" not in await served.page("/")
         told = await register(served.node, 20)
         private, header = picture_batch([make_picture(80)], public=False)
         await served.node.put(SUBMITTER, private, header)

@@ -1,6 +1,7 @@
 """The pages on which people browse, and the thumbnails that they show."""
 
 import io
+import re
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -28,17 +29,28 @@ async def test_browsing_leads_from_batches_to_clusters_models_and_producers(tmp_
         await served.node.seal()
         write_objects(tmp_path, told.pictures)
         page = await served.page("/gallery")
-        assert page.index("private") < page.index("20 faces")
+        assert page.index("private") < page.index("20 images")
         assert page.count('<img class="face') == 12
         clusters = f"/gallery/{told.batch.id.hex()}"
         assert f'href=".{clusters}"' in page
-        assert (await served.page(clusters)).count("4 faces") == 5
+        assert (await served.page(clusters)).count("4 images") == 5
         assert (await served.page(f"{clusters}?cluster=2")).count('<img class="face') == 4
         await served.page(f"/gallery/{seed('x').hex()}", status=404)
         models = await served.page("/models")
         assert models.index("blob-gan") < models.index("no differential privacy")
         assert f'href="./gallery?author={SUBMITTER.public.hex()}"' in await served.page("/producers")
-        assert "20 faces" in await served.page(f"/account/{SUBMITTER.public.hex()}")
+        assert "20 images" in await served.page(f"/account/{SUBMITTER.public.hex()}")
+
+
+async def test_images_that_may_show_anything_are_not_called_faces(tmp_path: Path) -> None:
+    async with serve(objects=tmp_path) as served:
+        told = await register(served.node)
+        write_objects(tmp_path, told.pictures)
+        batch, image = told.batch.id.hex(), told.pictures[0].pixel_hash.hex()
+        lists = ("/", "/gallery", "/models", "/producers", "/block/1", "/detect")
+        for path in (*lists, f"/gallery/{batch}", f"/statement/{batch}", f"/image/{image}"):
+            page = re.sub('(class|id|aria-labelledby)=".*?"', "", await served.page(path))
+            assert (path, re.findall(r"(?i).{0,30}\b(?:faces?|real person)\b", page)) == (path, [])
 
 
 async def test_a_withdrawn_model_takes_its_faces_out_of_the_gallery(tmp_path: Path) -> None:
