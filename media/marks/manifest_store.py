@@ -29,7 +29,7 @@ from ..files.chunks import (
     webp_chunks,
 )
 from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, Format, format_of
-from ..metadata.tiff import Tiff
+from ..metadata.tiff import C2PA_TAG, Tiff
 from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
@@ -51,7 +51,7 @@ STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
 REGISTRATION: Final = "org.facechain.registration"
-TIFF_TAG: Final = 52_545
+TIFF_TAG: Final = C2PA_TAG
 MEDIA_BOX: Final = bytes.fromhex("d8fec3d61b0e483c92975828877ec481")
 MEDIA_PURPOSE: Final = b"manifest\0"
 GIF_EXTENSION: Final = b"\x21\xff\x0bC2PA_GIF\x01\x00\x00"

@@ -40,6 +40,7 @@ TYPE_BYTES: Final[Mapping[int, int]] = MappingProxyType(
     }
 )
 XMP_TAG: Final = 700
+C2PA_TAG: Final = 52_545
 SUBDIRECTORIES: Final = frozenset({0x8769, 0x8825, 0xA005})
 """Tags that point to the EXIF, GPS and interoperability directories."""
 
@@ -76,6 +77,11 @@ class Directory:
     """Where it ends, after the pointer to the next one."""
     fields: Mapping[int, Field]
     following: int
+
+    @property
+    def is_manifest_only(self) -> bool:
+        """Whether it is no image: in a file of several pages, C2PA gives the manifest a last directory of its own."""
+        return self.fields.keys() == {C2PA_TAG}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

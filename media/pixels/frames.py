@@ -8,11 +8,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from ...consensus.base.errors import DecodeError
 from ..files.chunks import png_chunks, webp_chunks
 from ..files.formats import GIF, JPEG, PNG, TIFF, WEBP, Format, format_of
+from ..metadata.tiff import Tiff
 from .limits import ImageRejected, check_animation, check_container, check_size
 from .picture import PictureUnreadable, exif_turn, find_turn, open_picture
 from .png_frames import png_frames
@@ -100,7 +102,7 @@ def is_large(data: bytes) -> bool:
                 picture = open_checked(data)
                 sizes = [picture.size]
                 if found is TIFF and picture.width * picture.height <= LARGE_PIXELS:
-                    sizes += _tiff_pages(picture).values()
+                    sizes += _tiff_pages(picture, data).values()
     except ImageRejected:
         return False
     return any(width * height > LARGE_PIXELS for width, height in sizes)
@@ -138,7 +140,7 @@ def open_checked(data: bytes) -> ImageFile:
 
 def _other_frames(data: bytes, found: Format) -> Iterator[Frame]:
     picture = open_checked(data)
-    numbers = _tiff_pages(picture) if found is TIFF else _frame_numbers(picture, found)
+    numbers = _tiff_pages(picture, data) if found is TIFF else _frame_numbers(picture, found)
     for number in numbers:
         picture.seek(number)
         check_size(*picture.size)
@@ -155,10 +157,12 @@ def _frame_numbers(picture: ImageFile, found: Format) -> list[int]:
     return list(range(count))
 
 
-def _tiff_pages(picture: ImageFile) -> dict[int, tuple[int, int]]:
+def _tiff_pages(picture: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
     """Return number and size of the pages that are no thumbnails. In a camera's raw file, a decoder finds only the thumbnail."""
     pages: dict[int, tuple[int, int]] = {}
     number, pixels = 0, 0
+    tiff = Tiff.of(data)
+    later = iter(()) if tiff is None else islice(tiff.pages(), 1, None)
     while True:
         if not getattr(picture, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
             check_size(*picture.size)
@@ -168,6 +172,9 @@ def _tiff_pages(picture: ImageFile) -> dict[int, tuple[int, int]]:
             raise ImageRejected("image-format", expected="a whole image", got="a preview, as in a raw file")
         number += 1
         check_animation(number, pixels)
+        following = next(later, None)
+        if following is not None and following.is_manifest_only and not following.following:
+            return pages
         try:
             picture.seek(number)
         except EOFError:

@@ -17,7 +17,7 @@ import numpy as np
 from PIL.Image import Transpose
 
 from ..metadata.exif import MAKER_NOTE
-from ..metadata.tiff import LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
+from ..metadata.tiff import C2PA_TAG, LONG, SHORT, SUBDIRECTORIES, Directory, Tiff
 from ..pixels.frames import TIFF_REDUCED, TIFF_SUBFILE, open_checked, read_frames
 from ..pixels.picture import ORIENTATION, TURNS
 from ..pixels.samples import RGBA, Samples
@@ -37,7 +37,7 @@ STRAIGHT_ALPHA: Final = 2
 ROWS: Final = 64
 
 REPLACED: Final = frozenset(
-    {266, 280, 281, 284, 288, 289, 292, 293, PREDICTOR, 320, 347, 52_545}
+    {266, 280, 281, 284, 288, 289, 292, 293, PREDICTOR, 320, 347, C2PA_TAG}
     | {*range(322, 326), *range(EXTRA_SAMPLES, 342), *range(512, 522), *range(529, 533)}
 )
 """Tags that describe how the old pixels were stored, and the C2PA manifest, which signing writes again."""
@@ -58,6 +58,8 @@ def reencode_tiff(data: bytes, edit: Edit) -> Written:
     file, notes = bytearray(data[: 2 * tiff.word_bytes]), list[str]()
     frames, pointer = read_frames(data), tiff.word_bytes
     for number, page in enumerate(tiff.pages()):
+        if page.is_manifest_only:
+            continue
         if _number(tiff, page, TIFF_SUBFILE, 0) & TIFF_REDUCED:
             notes.append("Its thumbnail was removed.")
             continue

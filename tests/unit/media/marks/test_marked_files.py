@@ -1,14 +1,18 @@
 """A program marks folders and archives; no two images share a file or a number."""
 
+import io
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from PIL import Image
 
 from facechain.media.errors import TargetExistsError
 from facechain.media.marks import mark_files, open_marker
 from facechain.media.marks.manifest_store import REGISTRATION
 from facechain.media.marks.stores import open_context, read_store
+from facechain.media.pixels.frames import read_frames
+from facechain.media.pixels.image import decode_image
 from facechain.media.watermark_code import NUMBERING_FILE, Numbering, split_code, watermark_code
 from support.marking import chain, picture
 from support.portrait import portrait_file
@@ -52,6 +56,19 @@ def test_archives_and_files_without_an_extension_are_marked(marker, tmp_path):
         "x/b.jpg",
     }
     assert all("watermark_seed" not in registration(file.copy) for file in report.files)
+
+
+@pytest.mark.parametrize("compression", ["raw", "tiff_lzw"])
+def test_a_tiff_of_several_pages_is_marked_and_then_watermarked(marker, tmp_path, compression):
+    first, second = (Image.open(io.BytesIO(portrait_file(seed))) for seed in (1, 2))
+    first.save(tmp_path / "a.tif", save_all=True, append_images=[second], compression=compression)
+    signed, watermarked = tmp_path / "signed" / "a.tif", tmp_path / "watermarked" / "a.tif"
+    assert mark_files([tmp_path / "a.tif"], signed.parent, marker).failed == ()
+    assert decode_image(signed.read_bytes()) == decode_image((tmp_path / "a.tif").read_bytes())
+    assert mark_files([signed], watermarked.parent, marker, watermark=True).failed == ()
+    assert len(list(read_frames(watermarked.read_bytes()))) == 2
+    assert read_store(watermarked.read_bytes(), open_context()).state != "invalid"
+    assert number(watermarked) == 0
 
 
 def test_two_inputs_of_one_name_are_reported_together(marker, tmp_path):
