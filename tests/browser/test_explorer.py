@@ -68,6 +68,25 @@ async def test_a_dropped_image_is_verified_without_asking_anybody_else(tmp_path:
         check_own_requests(served, seen)
 
 
+async def test_files_dropped_on_the_detect_page_wait_for_its_button() -> None:
+    async with serve() as served, browse() as (context, seen):
+        image = (await register(served.node)).pictures[0]
+        proof = await served.get_bytes(f"/v1/evidence/{image.pixel_hash.hex()}?version=2")
+        files = {
+            "a.png": base64.b64encode(image.data).decode(),
+            "a.fcproof": base64.b64encode(proof).decode(),
+        }
+        page = await context.new_page()
+        await page.goto(f"{served.server.url}/detect")
+        await page.evaluate(DROP, ["form[data-detect]", files])
+        await page.wait_for_selector("#exact a")
+        assert seen.count(f"{served.server.url}/detect") == 1
+        async with page.expect_navigation():
+            await page.click("form[data-detect] button")
+        assert await page.locator("[data-finding]").get_attribute("data-finding") == "marked"
+        assert await page.locator("[data-proof]").get_attribute("data-proof") == "verified"
+
+
 async def test_the_first_page_follows_the_tip_in_place_and_says_when_it_cannot() -> None:
     async with AsyncExitStack() as stack:
         served = await stack.enter_async_context(serve())
