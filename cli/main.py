@@ -71,7 +71,7 @@ COMMANDS: Final = {
     "detect": Entry(
         section=_PROOF,
         target="cli.registry.detect:detect",
-        summary="Tell whether pictures are marked or registered as synthetic.",
+        summary="Tell whether images are marked or registered as AI-generated.",
     ),
     "verify": Entry(
         section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file without a node."
