@@ -11,12 +11,14 @@ if TYPE_CHECKING:
     from .marked_files import mark_files
     from .marker import MarkOptions
     from .marker_files import open_marker
+    from .model import Model
     from .source_field import SourceType
 
-__all__ = ("MarkOptions", "Origin", "SourceType", "mark_files", "open_marker")
+__all__ = ("MarkOptions", "Model", "Origin", "SourceType", "mark_files", "open_marker")
 
 _MODULES: Final = {
     "MarkOptions": "marker",
+    "Model": "model",
     "Origin": "manifest",
     "SourceType": "source_field",
     "mark_files": "marked_files",

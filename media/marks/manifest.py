@@ -19,6 +19,7 @@ from ..pixels.image import Pixels, pixel_hash
 from ..pixels.perceptual import perceptual_hash
 from .iscc import describe_binding
 from .manifest_store import FINGERPRINT, REGISTRATION
+from .model import DISCLOSURE, Model
 from .source_field import TRAINED
 from .trustmark_code import TRUSTMARK, binding_of
 
@@ -31,6 +32,10 @@ TRUSTMARKED: Final = "trustmark"
 """What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
 SEED: Final = "watermark_seed"
 """What it calls the seed that `mark` chose for them. The seed of a generator is never written there."""
+MODEL: Final = "model"
+MODEL_VERSION: Final = "model_version"
+GENERATOR: Final = "generator"
+"""What it calls the model's name, its version and the hash of its weights."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,25 +47,32 @@ class Origin:
     """Public key that registers them."""
     generator: bytes | None = None
     """SHA-256 of the model's file."""
+    model: Model | None = None
+    """The model's name and version. The hash of its weights takes the place of `generator`."""
 
 
 def describe_registration(
     data: bytes, pixels: Pixels, origin: Origin, hidden: Mapping[str, bytes]
 ) -> dict[str, str]:
-    """Return what leads from a picture to its registration, all in hex; `pixels` are those that will be registered.
+    """Return what leads from a picture to its registration; `pixels` are those that will be registered.
+
+    Everything but the name and version of the model is in hex.
 
     `hidden`: what a watermark in them says, as `WATERMARK` or `TRUSTMARKED`, and its `SEED`.
     """
+    model = origin.model
     told = {
         "network": origin.network,
         "author": origin.author,
-        "generator": origin.generator,
+        GENERATOR: (model and model.weights) or origin.generator,
         "pixel_hash": pixel_hash(pixels),
         "look": perceptual_hash(pixels),
         **hidden,
         UNMARKED: sha256(data),
     }
-    return {name: value.hex() for name, value in told.items() if value is not None}
+    names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
+    texts = {name: value.hex() for name, value in told.items() if value is not None}
+    return texts | {name: text for name, text in names.items() if text is not None}
 
 
 def define_manifest(
@@ -77,7 +89,9 @@ def define_manifest(
     """
     from ... import __version__
 
-    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source}]
+    model = _model_in(registration)
+    agent = {} if model is None else {"softwareAgent": model.software_agent()}
+    actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
     if has_earlier:  # somebody else told of its making; this one adds to the words, not to the picture
         actions = [
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
@@ -90,12 +104,20 @@ def define_manifest(
     assertions = [
         ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
         (REGISTRATION, registration),
+        *(() if model is None else [(DISCLOSURE, model.disclosure())]),
         *(("c2pa.soft-binding", binding) for binding in _bindings(pixels, file, registration)),
     ]
     return {
         "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
         "assertions": [{"label": label, "data": content, "created": True} for label, content in assertions],
     }
+
+
+def _model_in(registration: Mapping[str, str]) -> Model | None:
+    if MODEL not in registration:
+        return None
+    weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
+    return Model(name=registration[MODEL], version=registration.get(MODEL_VERSION), weights=weights)
 
 
 def _bindings(

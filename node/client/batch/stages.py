@@ -9,13 +9,18 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.kinds import StageType
 from ....consensus.payloads import Stage
 from .source import BatchRejected
 
+if TYPE_CHECKING:
+    from ....media.marks.model import Model
+
+MODEL_LABEL: Final = "model"
+"""Label of the stage record of a named model."""
 STAGES_MAX: Final = 64
 """Stage records of one batch."""
 
@@ -42,6 +47,19 @@ class StageDraft:
             name=self.name,
             details=self.details,
         )
+
+
+def model_stage(model: Model) -> StageDraft:
+    """Return the stage record of a named model; a batch refers to it by `MODEL_LABEL`."""
+    stage = model.stage()
+    return StageDraft(
+        label=MODEL_LABEL,
+        stage_type=stage.stage_type,
+        artifact=stage.artifact,
+        inputs=(),
+        name=stage.name,
+        details=stage.details,
+    )
 
 
 def is_statement_id(reference: str) -> bool:

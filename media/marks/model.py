@@ -1,0 +1,103 @@
+"""The model that generated an image, as its provider names it.
+
+Owns the limits of the name and its two forms: a `training` stage on the chain, and assertions in a C2PA manifest. Nobody
+checks the name: it is the provider's claim.
+
+Source: C2PA technical specification 2.4, sections "Actions" (`softwareAgent`) and "AI Disclosure"; RFC 6920.
+"""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import dataclass
+from typing import Final, Self
+
+from ...consensus.base.encoding import as_text
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import HASH_BYTES
+from ...consensus.kinds import StageType
+from ...consensus.payloads import MAX_NAME_BYTES, Stage
+from ..errors import MarkError
+
+VERSION_BYTES_MAX: Final = 64
+VERSION_DETAIL: Final = "model_version"
+"""The key of the version among the details of a stage."""
+DISCLOSURE: Final = "c2pa.ai-disclosure"
+ANY_MODEL_TYPE: Final = "c2pa.types.model"
+"""The assertion requires a type. C2PA's other types name file formats, which we do not know."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Model:
+    """A generator's name, with an optional version and hash of its weights.
+
+    Raises:
+        MarkError: a text is empty, too long or has control characters, or the hash is no SHA-256.
+    """
+
+    name: str
+    """At most 128 bytes of UTF-8."""
+    version: str | None = None
+    """At most 64 bytes of UTF-8."""
+    weights: bytes | None = None
+    """SHA-256 of the file with the weights."""
+
+    def __post_init__(self) -> None:
+        _check_text("name", self.name, MAX_NAME_BYTES)
+        if self.version is not None:
+            _check_text("version", self.version, VERSION_BYTES_MAX)
+        if self.weights is not None and len(self.weights) != HASH_BYTES:
+            raise MarkError(
+                "the hash of the model's weights cannot be used",
+                expected=f"a SHA-256 of {HASH_BYTES} bytes",
+                got=f"{len(self.weights)} bytes",
+            )
+
+    @classmethod
+    def of(cls, model: Self | str) -> Self:
+        """Return the model itself, or a model with only this name."""
+        return cls(name=model) if isinstance(model, str) else model
+
+    def stage(self) -> Stage:
+        """Return the stage that a batch names as its model."""
+        return Stage(
+            stage_type=StageType.TRAINING,
+            artifact=self.weights or bytes(HASH_BYTES),
+            inputs=(),
+            name=self.name,
+            details=() if self.version is None else ((VERSION_DETAIL, self.version),),
+        )
+
+    def software_agent(self) -> dict[str, str]:
+        """Return the `softwareAgent` of the action that created an image."""
+        return {"name": self.name} | ({} if self.version is None else {"version": self.version})
+
+    def disclosure(self) -> dict[str, str]:
+        """Return the content of the assertion `c2pa.ai-disclosure`."""
+        content = {"modelType": ANY_MODEL_TYPE, "modelName": self.name}
+        if self.weights is not None:
+            digest = base64.urlsafe_b64encode(self.weights).rstrip(b"=").decode()
+            content["modelIdentifier"] = f"ni:///sha-256;{digest}"
+        return content
+
+
+def version_in(stage: Stage) -> str | None:
+    """Return the version that a model's stage states."""
+    return dict(stage.details).get(VERSION_DETAIL)
+
+
+def model_label(name: str, version: str | None) -> str:
+    """Return a model's name and version as people read them."""
+    return f"{name}, version {version}" if version else name
+
+
+def _check_text(field: str, text: str, max_bytes: int) -> None:
+    problem = f"the model's {field} cannot be used"
+    try:
+        as_text(text, field, max_bytes=max_bytes)
+    except DecodeError as error:
+        raise MarkError(problem, expected=str(error.expected), got=str(error.got)) from error
+    except UnicodeEncodeError as error:
+        raise MarkError(problem, expected="UTF-8", got=ascii(text)) from error
+    if not text.strip():
+        raise MarkError(problem, expected="some text", got="nothing")
