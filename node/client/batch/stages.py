@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.kinds import StageType
-from ....consensus.payloads import Stage
+from ....consensus.payloads import MAX_STAGE_DETAILS, Stage
+from ....consensus.publication import UNPUBLISHED_DETAIL
 from .source import BatchRejected
 
 if TYPE_CHECKING:
@@ -23,6 +24,8 @@ MODEL_LABEL: Final = "model"
 """Label of the stage record of a named model."""
 STAGES_MAX: Final = 64
 """Stage records of one batch."""
+
+UNNAMED_MODEL: Final = "unnamed"
 
 _ID: Final = re.compile(r"[0-9a-f]{64}")
 
@@ -70,6 +73,34 @@ def is_statement_id(reference: str) -> bool:
 def resolve(reference: str, ids: Mapping[str, bytes]) -> bytes:
     """Return the statement id that a reference means; KeyError for an unknown label."""
     return bytes.fromhex(reference) if is_statement_id(reference) else ids[reference]
+
+
+def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple[tuple[StageDraft, ...], str]:
+    """Return the stages and the model of a batch whose files are not published; the model's stage says so.
+
+    Raises:
+        BatchRejected: the model is a stage that is on the chain already, or its stage is full.
+    """
+    if model is None:
+        model = "unpublished-files"
+        unnamed = StageDraft(
+            label=model,
+            stage_type=StageType.TRAINING,
+            artifact=bytes(32),
+            inputs=(),
+            name=UNNAMED_MODEL,
+            details=(),
+        )
+        stages = (*stages, unnamed)
+    own = next((stage for stage in stages if stage.label == model), None)
+    details = dict((*(() if own is None else own.details), UNPUBLISHED_DETAIL))
+    if own is None or len(details) > MAX_STAGE_DETAILS:
+        raise BatchRejected(
+            f"The stage of model {model} cannot be extended to say that the files are unpublished",
+            advice="submit the batch with --private",
+        )
+    flagged = replace(own, details=tuple(sorted(details.items())))
+    return tuple(flagged if stage is own else stage for stage in stages), model
 
 
 def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:

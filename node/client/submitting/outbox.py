@@ -24,6 +24,7 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.publication import Publication
 from ....media.files.temporary import temporary_folder
 from ....media.files.writing import Durability, sync_folder, write_file
 from ..base.errors import CheckFailedError, RefusedError
@@ -84,6 +85,12 @@ class Draft:
     """Whether the images leave encrypted: the records then name the encrypted files."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
     """Count and watermark seed of one run of images after the other; empty when all have the seed of the batch."""
+
+    @property
+    def publication(self) -> Publication:
+        """How much of its images the batch makes public."""
+        details = (item for stage in self.stages if stage.label == self.model for item in stage.details)
+        return Publication.of(public=self.public, model_details=details)
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of batch.json."""
@@ -232,7 +239,8 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
     """Name a group by author, records and openness; the network is left out, it may not be known yet."""
     from ....consensus.base.hashing import sha256
 
-    parts = draft.author + sha256(records.packed) + bytes([draft.public]) + (draft.network or b"")
+    openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
+    parts = draft.author + sha256(records.packed) + bytes([openness]) + (draft.network or b"")
     return sha256(parts + seeds)[:NAME_BYTES].hex()
 
 

@@ -42,12 +42,17 @@ def make_draft(
     wait: int,
     with_objects: bool,
     sealed: bool = False,
+    unpublished: bool = False,
 ) -> Draft:
     """Return what is to be said of a batch; a producer's private batch stays private, and so do sealed images."""
     from ....consensus.statement import seed_commitment
+    from ..batch.stages import mark_unpublished
     from .outbox import Draft
 
     public = folder.public and not private and not sealed
+    stages, model = folder.stages, folder.model
+    if public and unpublished:
+        stages, model = mark_unpublished(stages, model)
     commitment = folder.seed_commitment if folder.seed is None else seed_commitment(folder.seed)
     return Draft(
         author=author,
@@ -62,8 +67,8 @@ def make_draft(
         seed_commitment=commitment if folder.seed is not None or not public else None,
         micro_batch=folder.micro_batch,
         manifest_hash=folder.manifest_hash,
-        stages=folder.stages,
-        model=folder.model,
+        stages=stages,
+        model=model,
         clustering=folder.clustering,
         filter=folder.filter,
         wait=wait,

@@ -1,0 +1,39 @@
+"""A small copy of an image whose file is not published, with which its author's own node confirms matches."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from io import BytesIO
+from typing import Final
+
+from ..pixels.image import ImageRejected, Pixels, decode_image
+from .comparison import Comparison, Outcome, compare
+
+REFERENCE_SIDE_PIXELS: Final = 256
+REFERENCE_BYTES_MAX: Final = 2**17
+"""Noise of that size takes half as much."""
+_QUALITY: Final = 85
+
+
+def make_reference(pixels: Pixels) -> bytes:
+    """Return a JPEG file without metadata, of at most `REFERENCE_SIDE_PIXELS` a side."""
+    from PIL import Image
+
+    image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
+    image.thumbnail((REFERENCE_SIDE_PIXELS, REFERENCE_SIDE_PIXELS), Image.Resampling.BOX, reducing_gap=None)
+    file = BytesIO()
+    image.save(file, "JPEG", quality=_QUALITY, subsampling=0)
+    return file.getvalue()
+
+
+def compare_with_reference(image: Pixels, reference: bytes) -> Comparison | None:
+    """Compare an image with a reference; None when that is damaged.
+
+    The result does not say where or how much they differ: with that, whoever has a part of the image could find the
+    rest by trial.
+    """
+    try:
+        found = compare(image, decode_image(reference))
+    except ImageRejected:
+        return None
+    return replace(found, regions=(), changed_share=0.0 if found.outcome is Outcome.SAME else 1.0)
