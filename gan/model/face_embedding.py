@@ -1,22 +1,27 @@
-"""dlib's face embedding, computed by torch: it has slopes then, and a CPU takes a tenth of the time.
+"""dlib's face embedding, computed by torch, which gives it gradients and takes a tenth of the time on a CPU.
 
-The weights are read from dlib's own file. This is no reader of its format: it knows where the numbers of that one file lie,
-and refuses any other.
+The weights are read from dlib's own file. This is not a general reader of that format: it knows where the numbers of this
+one file are, and refuses any other.
+
+The network was trained on crops from the brows to the chin. It recognises people only when it is shown that part of an
+image, so whoever compares identities must pass the `Framing` that fits their images.
 """
 
 from __future__ import annotations
 
 import hashlib
 import importlib.util
+from dataclasses import dataclass
 from pathlib import Path
 from typing import cast
 
 import numpy as np
 import torch
+from numpy.typing import NDArray
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ..data.datasets import HALF_RANGE
+from ..data.datasets import HALF_RANGE, Pixels
 from ..errors import CheckpointError, MissingPackageError
 from .kept_weights import kept_weights
 from .layers import RGB
@@ -31,10 +36,30 @@ STAGES = ((32, 3), (64, 4), (128, 3), (256, 3), (256, 1))
 """Channels and blocks; every stage but the first begins by halving the side."""
 DIMENSION = 128
 TENSOR_VERSION = 2
+IMAGES_AT_ONCE = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Framing:
+    """The square part of an image that the face fills, in shares of the image's side."""
+
+    name: str
+    left: float
+    top: float
+    side: float
+
+
+WHOLE_IMAGE = Framing(name="whole image", left=0.0, top=0.0, side=1.0)
+"""For tight crops, such as those of FER2013."""
+CELEBA_CROP = Framing(name="CelebA crop", left=10 / 64, top=19 / 64, side=45 / 64)
+"""For the central square of CelebA's aligned images, and for faces from a generator that was trained on them."""
 
 
 class FaceEmbedding(nn.Module):
-    """Faces (N, 3, R, R) in [-1, 1] that fill their images to (N, 128); near points are similar persons. Never learns.
+    """Maps images (N, 3, R, R) in [-1, 1] to points (N, 128), which are close for the same person. Never learns.
+
+    Args:
+        framing: where the face is in each image.
 
     Raises:
         MissingPackageError: the weights are not installed.
@@ -44,8 +69,9 @@ class FaceEmbedding(nn.Module):
     mean: Tensor
     projection: Tensor
 
-    def __init__(self) -> None:
+    def __init__(self, framing: Framing = WHOLE_IMAGE) -> None:
         super().__init__()
+        self.framing = framing
         weights = _Weights(weights_path())
         channels = STAGES[0][0]
         layers = [weights.convolution(RGB, channels, 7, halves=True), nn.MaxPool2d(3, 2), nn.ReLU()]
@@ -59,11 +85,23 @@ class FaceEmbedding(nn.Module):
         self.requires_grad_(requires_grad=False).to(memory_format=torch.channels_last)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Images of another side than `SIDE` are resized."""
-        large = functional.interpolate(images, size=SIDE, mode="bicubic", antialias=True).clamp(-1, 1)
-        shown = ((large + 1) * HALF_RANGE - self.mean) / LEVELS
+        """Resize the images so that the framed part has `SIDE` pixels, and embed that part."""
+        size = round(SIDE / self.framing.side)
+        top, left = (min(round(share * size), size - SIDE) for share in (self.framing.top, self.framing.left))
+        large = functional.interpolate(images, size=size, mode="bicubic", antialias=True).clamp(-1, 1)
+        shown = ((large[..., top : top + SIDE, left : left + SIDE] + 1) * HALF_RANGE - self.mean) / LEVELS
         features = self.body(shown.contiguous(memory_format=torch.channels_last))
         return cast("Tensor", features.mean(dim=(2, 3)) @ self.projection)
+
+    @torch.inference_mode()
+    def embed(self, images: Pixels) -> NDArray[np.float32]:
+        """Return the points (N, 128) of any number of (N, R, R, 3) uint8 images."""
+        points = np.empty((len(images), DIMENSION), dtype=np.float32)
+        for start in range(0, len(images), IMAGES_AT_ONCE):
+            part = torch.from_numpy(images[start : start + IMAGES_AT_ONCE].astype(np.float32))
+            shown = part.permute(0, 3, 1, 2).to(self.mean.device) / HALF_RANGE - 1
+            points[start : start + len(part)] = self(shown).cpu().numpy()
+        return points
 
 
 def weights_path() -> Path:
