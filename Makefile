@@ -20,7 +20,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-lowest simulate lint constraints bench check-store check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs test test-lowest simulate lint constraints bench check-store check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -55,6 +55,10 @@ test: $(VENV)/.dev ## all tests, on all cores (15 minutes on two of 2 GHz)
 	  marks="$$marks and not netns"; \
 	fi; \
 	$(BIN)/pytest -n logical --maxprocesses 8 -m "$$marks" --durations=15 --durations-min=2 $(ARGS)
+
+docs: $(VENV)/.dev ## build the manual into build/docs; a broken link fails the build
+	@$(BIN)/python -m sphinx --quiet --fresh-env --fail-on-warning --conf-dir docs --doctree-dir build/doctrees . build/docs
+	@echo 'make docs: open build/docs/index.html' >&2
 
 test-lowest: $(BIN)/uv ## a network, a submission and an audit with the lowest versions that pyproject.toml allows
 	@$(BIN)/uv venv --quiet --clear --no-project --python 3.11 $(LOWEST)

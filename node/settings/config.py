@@ -13,6 +13,7 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import json
+import textwrap
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -49,6 +50,7 @@ set for a service that is called facechain-node."""
 
 MAX_FILE_BYTES: Final = 2**20
 GOT_CHARACTERS_MAX: Final = 80
+COMMENT_COLUMNS: Final = 98
 WORKERS_MAX: Final = 1024
 CONNECTIONS_MAX: Final = 10_000
 HEIGHT_MAX: Final = 2**63 - 1
@@ -74,65 +76,98 @@ class NodeConfig:
 
     data_dir: Path = dataclasses.field(
         default_factory=default_data_dir,
-        metadata={"kind": PATH, "about": "where the node keeps everything"},
+        metadata={
+            "kind": PATH,
+            "about": "the folder in which the node keeps its store, keys and settings; default: the user's data folder, ~/.local/share/facechain on Linux",
+        },
     )
-    genesis: Path | None = _setting(None, PATH, "genesis file; default: genesis.json in the data directory")
+    genesis: Path | None = _setting(
+        None, PATH, "the genesis file that defines the network; default: genesis.json in the data directory"
+    )
     listen: Endpoint = _setting(
         Endpoint(host="0.0.0.0", port=7440),  # noqa: S104 - a peer is meant to be reached
         ENDPOINT,
-        "where peers connect",
+        "the address on which the node accepts connections from peers",
     )
-    advertise: Endpoint | None = _setting(None, ENDPOINT, "address told to peers, when it is not `listen`")
+    advertise: Endpoint | None = _setting(
+        None, ENDPOINT, "the address that the node gives to peers, if they cannot reach it at `listen`"
+    )
     api: Endpoint = _setting(
-        Endpoint(host="127.0.0.1", port=7441), ENDPOINT, "where HTTP API and explorer listen"
+        Endpoint(host="127.0.0.1", port=7441), ENDPOINT, "the address of the HTTP API and the explorer"
     )
     api_token_file: Path | None = _setting(
-        None, PATH, "token that writes need; default: api-token in the data directory"
+        None,
+        PATH,
+        "the file with the token for requests that write; default: api-token in the data directory",
     )
     api_admin_token_file: Path | None = _setting(
-        None, PATH, "token that changing peers needs; default: admin-token in the data directory"
+        None,
+        PATH,
+        "the file with the token for changing peers and bans; default: admin-token in the data directory",
     )
     api_admin: tuple[PeerPattern, ...] = _setting(
-        (), listed(PATTERN), "addresses, beside this machine's own, from which peers may be changed"
+        (), listed(PATTERN), "other addresses than this machine's from which peers and bans may be changed"
     )
-    api_read_token: bool = _setting(default=False, kind=FLAG, about="whether reads need the token, too")
+    api_read_token: bool = _setting(
+        default=False, kind=FLAG, about="whether requests that only read need a token too"
+    )
     api_detect_only: bool = _setting(
         default=False, kind=FLAG, about="whether to serve only the page /detect and the routes that it needs"
     )
     api_origins: tuple[str, ...] = _setting(
-        (), listed(ORIGIN), "origins whose pages may read the API; * for all"
+        (), listed(ORIGIN), "origins whose web pages may read the API (CORS); * allows all"
     )
-    peers: tuple[Endpoint, ...] = _setting((), listed(ENDPOINT), "peers to connect to from the start")
-    max_inbound: int = _setting(64, whole(0, CONNECTIONS_MAX), "connections that peers may open to this node")
-    max_outbound: int = _setting(8, whole(0, CONNECTIONS_MAX), "connections that this node opens by itself")
+    peers: tuple[Endpoint, ...] = _setting(
+        (), listed(ENDPOINT), "peers that the node always stays connected to"
+    )
+    max_inbound: int = _setting(
+        64, whole(0, CONNECTIONS_MAX), "how many connections peers may open to this node"
+    )
+    max_outbound: int = _setting(
+        8, whole(0, CONNECTIONS_MAX), "how many connections this node opens to peers that it discovers"
+    )
     allow: tuple[PeerPattern, ...] = _setting(
-        (), listed(PATTERN), "when not empty: the only peers to talk to"
+        (), listed(PATTERN), "if this list is not empty, the node connects only with these peers"
     )
-    deny: tuple[PeerPattern, ...] = _setting((), listed(PATTERN), "peers never to talk to")
+    deny: tuple[PeerPattern, ...] = _setting((), listed(PATTERN), "peers that the node never connects with")
     wire_version: int = _setting(
-        PROTOCOL_VERSIONS[1], whole(*PROTOCOL_VERSIONS), "highest version of the wire protocol to speak"
+        PROTOCOL_VERSIONS[1],
+        whole(*PROTOCOL_VERSIONS),
+        "the highest version of the wire protocol that the node uses",
     )
     fetched_images_mib: int = _setting(
         1024, whole(0, 2**30), "MiB of images to keep from peers; 0 fetches none"
     )
-    mine: bool = _setting(default=False, kind=FLAG, about="whether to seal blocks")
-    mining_key: str | None = _setting(None, KEY, "key that seals: a name or the absolute path of a key file")
+    mine: bool = _setting(
+        default=False, kind=FLAG, about="whether to mine blocks, which needs a key with the role producer"
+    )
+    mining_key: str | None = _setting(None, KEY, "the key that signs the mined blocks")
     mining_backend: str = _setting(
-        "auto", choice("auto", "hashlib", "compiled", "numba", "cuda"), "what searches for nonces"
+        "auto",
+        choice("auto", "hashlib", "compiled", "numba", "cuda"),
+        "how to search for nonces. `auto` takes machine code if the extra `mining` is installed, and otherwise `hashlib`, a loop in Python. `cuda` uses an NVIDIA card, and needs the extra `producer` and a C compiler. `facechain mine bench` compares them. If the backend that you name fails, the node mines with `hashlib`, and the log, `node status` and `doctor` say why",
     )
-    mining_workers: int = _setting(1, whole(1, WORKERS_MAX), "processes that search for nonces")
-    minimum_chainwork: int = _setting(0, CHAINWORK, "work (hex) below which a chain of headers is not stored")
+    mining_workers: int = _setting(1, whole(1, WORKERS_MAX), "how many processes search for nonces")
+    minimum_chainwork: int = _setting(
+        0, CHAINWORK, "the node does not store a chain of headers with less total work than this"
+    )
     checkpoints: tuple[PinnedBlock, ...] = _setting((), listed(PINNED), "blocks that the chain must contain")
-    max_reorg: int = _setting(1000, whole(0, HEIGHT_MAX), "deepest reorganisation done without being told to")
-    deep_reorg: int = _setting(
-        6, whole(1, HEIGHT_MAX), "reorganisations of at least this many blocks raise the alarm"
+    max_reorg: int = _setting(
+        1000,
+        whole(0, HEIGHT_MAX),
+        "the most blocks that the node replaces in a reorganisation; it refuses a deeper one",
     )
-    c2pa_trust: Path | None = _setting(None, PATH, "PEM file of authorities whose C2PA signers are trusted")
+    deep_reorg: int = _setting(
+        6, whole(1, HEIGHT_MAX), "a reorganisation of at least this many blocks raises an alarm"
+    )
+    c2pa_trust: Path | None = _setting(
+        None, PATH, "a PEM file of authorities whose C2PA signers the node and the commands trust"
+    )
     c2pa_tsa_trust: Path | None = _setting(
-        None, PATH, "PEM file of authorities that are trusted for C2PA time stamps only"
+        None, PATH, "a PEM file of authorities that are trusted for C2PA time stamps only"
     )
     log_level: str = _setting(
-        "info", choice("debug", "info", "warning", "error"), "least important line logged"
+        "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"
     )
     log_json: bool = _setting(default=False, kind=FLAG, about="whether log lines are JSON objects")
 
@@ -215,7 +250,7 @@ def render_config(config: NodeConfig) -> str:
     lines = []
     for key, setting in SETTINGS.items():
         value = getattr(config, key)
-        lines.append(f"# {setting.metadata['about']}")
+        lines += (f"# {line}" for line in textwrap.wrap(setting.metadata["about"], COMMENT_COLUMNS))
         lines.append(
             f"# {key} =" if value is None else f"{key} = {_toml(setting.metadata['kind'].write(value))}"
         )
