@@ -196,7 +196,7 @@ def judge_copy(
     is_valid = original.result is Result.VERIFIED
     if against := objections(original.reasons):
         headline += (
-            f"; {against}" if is_valid else f"; that one was registered as AI-generated, but {against}"
+            f"; {against}" if is_valid else f"; that one was registered as {story.claimed_as}, but {against}"
         )
     found = replace(original, headline=headline, search=search)
     if may_be_copy and not is_valid:
@@ -329,5 +329,9 @@ def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
         return UNVOUCHED_TEXT + (f"; by its own word, {against}" if against else "")
     is_reproduced = bool(primary.story.attestations)
     return registered(
-        primary.result, reasons, is_reproduced=is_reproduced, is_recoded=primary.verdict.is_recoded
+        primary.result,
+        reasons,
+        is_reproduced=is_reproduced,
+        is_recoded=primary.verdict.is_recoded,
+        has_replaced_faces=primary.story.has_replaced_faces,
     )

@@ -12,6 +12,7 @@ from enum import StrEnum
 from typing import Final, Protocol, TypeVar
 
 from ..base.exit_codes import ExitCode
+from .content import REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
 KEY_DIGITS: Final = 16
@@ -77,6 +78,7 @@ class Registration:
     """Another key than its author's attests it."""
     author: str = ""
     """As `author_label` puts it."""
+    has_replaced_faces: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,7 +99,12 @@ def outcome_of(registrations: Sequence[Registration]) -> Outcome:
     return Outcome(
         result=result,
         severity=gravest(reasons),
-        headline=registered(result, reasons, is_reproduced=primary.is_reproduced),
+        headline=registered(
+            result,
+            reasons,
+            is_reproduced=primary.is_reproduced,
+            has_replaced_faces=primary.has_replaced_faces,
+        ),
         reasons=reasons,
     )
 
@@ -165,15 +172,21 @@ def gravest(reasons: Sequence[Reason]) -> Severity:
 
 
 def registered(
-    result: Result, reasons: Sequence[Reason], *, is_reproduced: bool, is_recoded: bool = False
+    result: Result,
+    reasons: Sequence[Reason],
+    *,
+    is_reproduced: bool,
+    is_recoded: bool = False,
+    has_replaced_faces: bool = False,
 ) -> str:
     """Return the sentence that matters about a registered image on a chain that counts."""
     against = objections(reasons)
     if result is not Result.VERIFIED:
-        return f"registered as AI-generated, but {against}"
+        return f"registered as {claimed_as(has_replaced_faces=has_replaced_faces)}, but {against}"
     reproduced = " and reproduced by an attesting auditor" if is_reproduced else ""
     recoded = "; same pixels, file re-coded" if is_recoded else ""
-    what = f"claimed synthetic{reproduced}: registered, verified{recoded}"
+    claim = REPLACED_FACES if has_replaced_faces else "claimed synthetic"
+    what = f"{claim}{reproduced}: registered, verified{recoded}"
     return f"{what}; {against}" if against else what
 
 

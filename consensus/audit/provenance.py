@@ -17,6 +17,7 @@ from ..records import Record
 from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
 from ..validation import median_time_past
+from .content import claimed_as, has_replaced_faces
 from .evidence import Evidence
 from .evidence_parts import read_checkpoint
 from .names import name_in
@@ -89,6 +90,16 @@ class Story:
     def model(self) -> StageFact | None:
         """The training stage that the batch names."""
         return self.stage(self.header.model)
+
+    @property
+    def has_replaced_faces(self) -> bool:
+        """Whether the author registered a photograph with replaced faces, and not a generated image."""
+        return self.model is not None and has_replaced_faces(self.model.stage.details)
+
+    @property
+    def claimed_as(self) -> str:
+        """The author's claim, as the words that follow `is` or `was registered as`."""
+        return claimed_as(has_replaced_faces=self.has_replaced_faces)
 
     @property
     def filter(self) -> StageFact | None:

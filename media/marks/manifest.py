@@ -14,11 +14,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from ...consensus.audit.content import REPLACED_FACES
 from ...consensus.base.hashing import sha256
 from ..pixels.image import Pixels, pixel_hash
 from ..pixels.perceptual import perceptual_hash
 from .iscc import describe_binding
-from .manifest_store import FINGERPRINT, REGISTRATION
+from .manifest_store import FACES_REPLACED, FINGERPRINT, REGISTRATION
 from .model import DISCLOSURE, Model
 from .source_field import TRAINED
 from .trustmark_code import TRUSTMARK, binding_of
@@ -32,6 +33,8 @@ TRUSTMARKED: Final = "trustmark"
 """What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
 SEED: Final = "watermark_seed"
 """What it calls the seed that `mark` chose for them. The seed of a generator is never written there."""
+CONTENT: Final = "content"
+"""What it calls the statement that the image is a photograph with replaced faces."""
 MODEL: Final = "model"
 MODEL_VERSION: Final = "model_version"
 GENERATOR: Final = "generator"
@@ -49,6 +52,8 @@ class Origin:
     """SHA-256 of the model's file."""
     model: Model | None = None
     """The model's name and version. The hash of its weights takes the place of `generator`."""
+    has_replaced_faces: bool = False
+    """They are photographs with replaced faces. Their manifests have no fingerprint, because the original would match it."""
 
 
 def describe_registration(
@@ -66,11 +71,13 @@ def describe_registration(
         "author": origin.author,
         GENERATOR: (model and model.weights) or origin.generator,
         "pixel_hash": pixel_hash(pixels),
-        "look": perceptual_hash(pixels),
+        "look": None if origin.has_replaced_faces else perceptual_hash(pixels),
         **hidden,
         UNMARKED: sha256(data),
     }
     names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
+    if origin.has_replaced_faces:
+        names[CONTENT] = REPLACED_FACES
     texts = {name: value.hex() for name, value in told.items() if value is not None}
     return texts | {name: text for name, text in names.items() if text is not None}
 
@@ -97,6 +104,8 @@ def define_manifest(
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
             {"action": "c2pa.edited.metadata", "digitalSourceType": source},
         ]
+    if CONTENT in registration:
+        actions.append({"action": FACES_REPLACED, "description": registration[CONTENT]})
     if WATERMARK in registration:  # unbound: its algorithm is not in C2PA's list
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:
@@ -124,7 +133,8 @@ def _bindings(
     pixels: Pixels, file: bytes | None, registration: Mapping[str, str]
 ) -> Iterator[dict[str, Any]]:
     """Yield the soft bindings. The value of a TrustMark is text, as Adobe's tools write and read it."""
-    yield {"alg": FINGERPRINT, **describe_binding(pixels, file)}
+    if CONTENT not in registration:
+        yield {"alg": FINGERPRINT, **describe_binding(pixels, file)}
     if TRUSTMARKED in registration:
         value = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
         yield {"alg": TRUSTMARK, "blocks": [{"scope": {}, "value": value}]}

@@ -50,6 +50,8 @@ NESTING_MAX: Final = 8
 STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
+FACES_REPLACED: Final = "org.facechain.faces_replaced"
+"""Our action for a photograph whose faces were replaced."""
 REGISTRATION: Final = "org.facechain.registration"
 TIFF_TAG: Final = C2PA_TAG
 MEDIA_BOX: Final = bytes.fromhex("d8fec3d61b0e483c92975828877ec481")

@@ -6,9 +6,10 @@ stay as they are unless a watermark is asked for, and the manifests of others st
 
 from __future__ import annotations
 
+import copy
 import io
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from ..errors import MarkError
@@ -19,6 +20,7 @@ from ..reencoding.written import Written
 from ..watermark.reading import read_in_file
 from .manifest import EARLIER, SEED, UNMARKED, Origin, define_manifest, describe_registration
 from .manifest_store import ACTIONS, REGISTRATION, maps_in
+from .model import Model
 from .prompts import PromptRemoval
 from .signing import Signer
 from .source_field import SourceType, choose_source, with_source
@@ -99,6 +101,13 @@ class Marker:
         if removal is not None:
             removal.check_gone(marked)
         return Written(data=marked, notes=written.notes)
+
+    def for_replaced_faces(self, model: Model) -> Marker:
+        """Return a marker of the same signer for photographs whose faces `model` replaced."""
+        other = copy.copy(self)
+        other._origin = replace(self._origin, model=model, has_replaced_faces=True)  # noqa: SLF001 - its own class
+        other._options = MarkOptions(source_type=SourceType.COMPOSITE)  # noqa: SLF001 - same
+        return other
 
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:
         """Tell whether `marked` is what this marker makes of `data`, but for the time and the signature."""

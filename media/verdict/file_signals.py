@@ -6,7 +6,9 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import Final
 
+from ...consensus.audit.content import claimed_as
 from ..marks.facts import Certificate, FileFacts, ManifestFacts, Origin, Presence, Step
+from ..marks.manifest_store import FACES_REPLACED
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import listed, on_date
 
@@ -146,6 +148,8 @@ def _origin_words(manifest: ManifestFacts) -> str:
     if manifest.origin is Origin.CAMERA:
         return "a photograph"
     if manifest.origin is Origin.COMPOSITE:
+        if any(FACES_REPLACED in step.actions for step in manifest.steps):
+            return claimed_as(has_replaced_faces=True)
         return "partly AI-generated"
     known = (SYNTHETIC[name] for name in manifest.sources if name in SYNTHETIC)
     return next(known, _other_words(manifest.sources))

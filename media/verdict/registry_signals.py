@@ -165,11 +165,11 @@ def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenan
     resembles = f"resembles one that {_author(provenance)} registered{on_date(provenance.block_time_ms)}"
     headline = _describe_copy(lookup, match, provenance) if match.is_confirmed else ""
     if not headline:
-        headline = f"This image {resembles}{_doubt(lookup, match)}{_objections_to_other(lookup)}"
+        headline = f"This image {resembles}{_doubt(lookup, match)}{_objections_to_other(lookup, provenance)}"
     return replace(
         found,
         headline=sentence(headline),
-        note=sentence(f"This image {resembles}{_objections_to_other(lookup)}"),
+        note=sentence(f"This image {resembles}{_objections_to_other(lookup, provenance)}"),
         confirmed=match.is_confirmed,
     )
 
@@ -179,7 +179,7 @@ def _describe_exact(lookup: Lookup, provenance: Story) -> str:
         return sentence(f"This image {_was_registered(lookup, provenance)}")
     reproduced = ", and an auditor has reproduced it" if provenance.attestations else ""
     return sentence(
-        f"This image is AI-generated, {_according_to(provenance, 'it')}{reproduced}{_caveats(lookup)}"
+        f"This image is {provenance.claimed_as}, {_according_to(provenance, 'it')}{reproduced}{_caveats(lookup)}"
     )
 
 
@@ -187,7 +187,8 @@ def _describe_copy(lookup: Lookup, match: Candidate, provenance: Story) -> str:
     copy = "a copy" if match.outcome is Outcome.SAME else "an edited copy"
     if not _is_valid(lookup):
         return f"This is {copy} of an image that {_was_registered(lookup, provenance)}"
-    return f"This is {copy} of an AI-generated image, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
+    what = provenance.claimed_as if provenance.has_replaced_faces else "an AI-generated image"
+    return f"This is {copy} of {what}, {_according_to(provenance, 'the original')}{_caveats(lookup)}"
 
 
 def _doubt(lookup: Lookup, match: Candidate) -> str:
@@ -210,14 +211,14 @@ def _according_to(provenance: Story, what: str) -> str:
 
 def _was_registered(lookup: Lookup, provenance: Story) -> str:
     by = f"by {_author(provenance)}{on_date(provenance.block_time_ms)}{_model(provenance)}"
-    return f"was registered as AI-generated {by}, but {_objections(lookup)}{_anchor(lookup)}"
+    return f"was registered as {provenance.claimed_as} {by}, but {_objections(lookup)}{_anchor(lookup)}"
 
 
-def _objections_to_other(lookup: Lookup) -> str:
+def _objections_to_other(lookup: Lookup, provenance: Story) -> str:
     """Return what speaks against an image that this one only resembles."""
     if _is_valid(lookup):
         return _caveats(lookup)
-    return f"; that one was registered as AI-generated, but {_objections(lookup)}{_anchor(lookup)}"
+    return f"; that one was registered as {provenance.claimed_as}, but {_objections(lookup)}{_anchor(lookup)}"
 
 
 def _caveats(lookup: Lookup) -> str:

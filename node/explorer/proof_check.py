@@ -57,6 +57,7 @@ def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[
         "height": anchor.height,
         "is_known": is_known,
         "is_registered": bool(snapshot.chain.claims_of_pixels(record.pixel_hash, limit=1)),
+        "claimed_as": "" if claim.story is None else claim.story.claimed_as,
         "author": None if claim.story is None else claim.story.author.hex(),
     }
 

@@ -16,6 +16,7 @@ from typing import Any, Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
 from ...media.verdict.wording import on_date, sentence
+from ..api.views.standing import claims_replaced_faces
 from .terms import TERMS
 
 FOLDER: Final = Path(__file__).parent
@@ -84,6 +85,7 @@ def environment() -> Environment:
     )
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
     made.filters.update(on_date=on_date, sentence=sentence, short_hashes=short_hashes)
+    made.tests.update(replaced_faces=claims_replaced_faces)
     made.globals.update(static_version=static_version(), terms=TERMS)
     return made
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from ....consensus.audit.content import has_replaced_faces
 from ....consensus.audit.outcome import Outcome, Registration, author_label, outcome_of
 from ....consensus.audit.revocation import Cause, Reason, Severity
 from .blocks import JsonObject
@@ -23,11 +24,18 @@ def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | Non
             reasons=tuple(_reason(item) for item in claim["reasons"]),
             is_reproduced=bool(claim["attestations"]),
             author=_author(bytes.fromhex(claim["author"]), names or {}),
+            has_replaced_faces=claims_replaced_faces(claim),
         )
         for claim in claims
         if not claim["pruned"]
     ]
     return outcome_view(outcome_of(registrations) if registrations and not claims[0]["pruned"] else None)
+
+
+def claims_replaced_faces(claim: JsonObject) -> bool:
+    """Tell whether a claim is that of a photograph with replaced faces."""
+    model = claim.get("model")
+    return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
 
 
 def outcome_view(outcome: Outcome | None) -> JsonObject:

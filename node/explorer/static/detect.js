@@ -105,6 +105,8 @@ async function lookUp(file) {
   return (await answer.json()).images.find((image) => image.claims > 0);
 }
 
+const REPLACED_FACES = "photograph with replaced faces";
+
 for (const form of document.querySelectorAll("form[data-detect]")) {
   const input = form.querySelector("input[type=file]");
   const said = form.querySelector("[role=status]");
@@ -116,8 +118,9 @@ for (const form of document.querySelectorAll("form[data-detect]")) {
     try {
       const found = await lookUp(file);
       if (file !== input.files[0]) return;
+      const claim = found?.headline?.includes(REPLACED_FACES) ? `a ${REPLACED_FACES}` : "AI-generated";
       said.textContent = found
-        ? "This exact image is registered here as AI-generated. Check it to see who says so. "
+        ? `This exact image is registered here as ${claim}. Check it to see who says so. `
         : "This exact image is not registered here. It may still be an edited copy or carry a mark: check it to find out.";
       if (found && !("detectOnly" in document.documentElement.dataset)) {
         const link = document.createElement("a");
