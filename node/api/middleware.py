@@ -1,6 +1,7 @@
-"""What holds for every request: access, one form of error, security headers, metrics.
+"""What applies to every request: access, known parameters, one form of error, security headers, metrics.
 
-Owns the order of these. There are no CORS headers: a page of another origin cannot read this node's answers.
+Owns the order of these. Pages of other origins can read answers only if the setting `api_origins` names them
+(`handlers.sharing`).
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from .auth.token import carries_token
 from .auth.tokens import Scope
 from .base.caching import unless_known
 from .base.limits import RETRY_AFTER_SECONDS
+from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
 from .handlers.sharing import share
@@ -32,6 +34,12 @@ PAGE_METHODS: Final = frozenset({"GET", "HEAD"})
 OPEN_METHODS: Final = frozenset({"OPTIONS"})
 """What tells nothing but which methods there are."""
 ADMIN_ROUTES: Final = frozenset((row.method, row.path) for row in ROUTES if row.access is Access.ADMIN)
+WRITE_PARAMETERS: Final = {
+    (row.method, row.path): tuple(query.name for query in row.query)
+    for row in ROUTES
+    if row.access in {Access.WRITE, Access.ADMIN}
+}
+"""The query parameters of each route that writes. It refuses others, since a write cannot be taken back."""
 OPEN_PATHS: Final = frozenset({"/healthz"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
@@ -72,6 +80,8 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
     context.load.asking.add(request.protocol)
     try:
         _check_access(request, context)
+        if (known := WRITE_PARAMETERS.get((request.method, _route_name(request)))) is not None:
+            check_query_names(request, known)
         response = unless_known(request, await _run(request, handler, context))
     except ApiProblem as problem:
         response = problem.response()

@@ -14,8 +14,9 @@ from facechain.cli.common import registrar
 from facechain.cli.main import run
 from facechain.node.api.auth.tokens import Scope, Tokens
 from facechain.node.api.handlers import image_handlers
+from facechain.node.api.routes import ROUTES, Access
 from facechain.node.registrar import register
-from support.api import Served, serve
+from support.api import Served, bearer, serve
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis
 from support.commands import Capture, failure, output
@@ -82,6 +83,32 @@ async def test_who_may_not_and_what_cannot_be_registered_is_told(tmp_path: Path)
     texts = [content["detail"] for _, content in answers]
     assert "facechain node token new NAME --key KEY" in texts[0]
     assert not any(str(Path("/tmp")) in text or "facechain-" in text for text in texts)
+
+
+async def test_every_route_that_writes_refuses_a_parameter_that_it_does_not_know(tmp_path: Path) -> None:
+    tokens = Tokens(tmp_path / "tokens")
+    given = {
+        Access.WRITE: tokens.add("museum", Scope.SUBMIT, SUBMITTER),
+        Access.ADMIN: tokens.add("root", Scope.ADMIN),
+    }
+    node = LoneNode(make_genesis())
+    async with serve(node, tokens=tokens, register=register) as served:
+
+        async def ask(method: str, path: str, access: Access) -> tuple[int, str, object]:
+            headers = {**bearer(given[access]), "Content-Type": "image/png"}
+            async with served.session.request(
+                method, served.server.url + path, data=make_picture(1).data, headers=headers
+            ) as answer:
+                error = (await answer.json())["error"]
+            return answer.status, error["code"], error["got"]
+
+        for route in ROUTES:
+            if route.access in given:
+                path = re.sub(r"{\w+}", "ab" * 32, route.path) + "?private=true"
+                assert await ask(route.method, path, route.access) == (400, "unknown-parameter", "private")
+        assert await ask("DELETE", "/v1/bans?peer=a&peer=b", Access.ADMIN) == (400, "bad-request", 2)
+        assert not list(node.pool.leaves())
+        await served.get("/v1/status?nocache=1", status=200)
 
 
 async def test_what_one_request_and_all_together_may_take_is_bounded(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from collections.abc import Sequence
 from typing import Any
 
 from aiohttp import web
@@ -52,6 +53,22 @@ def query_uint(
     if value < minimum:
         raise bad_request(name, expected=f"{minimum} to {maximum}", got=value)
     return value
+
+
+def check_query_names(request: web.Request, known: Sequence[str]) -> None:
+    """ApiProblem 400 if the query string has another parameter than these, or one of them twice."""
+    for name in request.query:
+        if name not in known:
+            expected = ", ".join(known) or "no parameters"
+            raise ApiProblem(
+                400,
+                "unknown-parameter",
+                f"this route does not know the parameter {name[:80]!r}, so nothing was done; it takes {expected}",
+                expected=expected,
+                got=name[:80],
+            )
+        if (count := len(request.query.getall(name))) > 1:
+            raise bad_request(name, expected="one value", got=count)
 
 
 def check_media_type(request: web.Request, *known: str) -> None:
