@@ -18,6 +18,7 @@ from .output import say, say_left_out
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
+    from ...media.marks.model import Model
     from ...node.client.base.api import NodeApi
     from ...node.client.batch.folder import BatchFolder
     from ...node.client.submitting.outbox import Group, Outbox
@@ -56,6 +57,7 @@ def submit_batch_folder(
     encrypt: bool = False,
     with_objects: bool = True,
     skip_damaged: bool = False,
+    model: Model | None = None,
     on_receipt: Callable[[SubmissionReceipt], object] = lambda _: None,
 ) -> SubmissionReceipt:
     """Submit a batch and return its receipt.
@@ -86,6 +88,7 @@ def submit_batch_folder(
                 private=private,
                 encrypt=encrypt,
                 upload=with_objects,
+                model=model,
             ),
             target,
             Outbox.of(target.data_dir),

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.hexadecimal import hash_unless_file
 from ..common.keyring import public_key
 from ..common.marking import mark_signer_options, open_marker
+from ..common.model_options import model_options, weights_hash
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.submitting import bars
@@ -19,6 +19,7 @@ from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...media.marks.marked_files import MarkReport
+    from ...media.marks.model import Model
     from ...node.settings.data_dir import DataDir
     from ..common.marking import MarkSigner
     from ..common.watermarking import WatermarkChoice
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     short_help="Write copies of pictures with a signed mark that they are synthetic.",
     epilog=examples(
         "facechain mark face.png --out marked/",
-        "facechain mark faces/ --out marked/ --author alice",
+        "facechain mark faces/ --out marked/ --author alice --model sdxl --model-version 1.0",
         "facechain mark faces/ --out marked/ --watermark --remove-prompts",
         "facechain mark inpainted.jpg --out marked/ --source-type composite",
         "facechain mark faces/ --out marked/ --certificate chain.pem --certificate-key key.pem "
@@ -52,9 +53,8 @@ if TYPE_CHECKING:
     metavar="ID|FILE",
     help="Network of the registration: its id or genesis file.  [default: that of the data directory]",
 )
-@click.option(
-    "--generator", metavar="FILE|HASH", help="Model that made them: its file, or the SHA-256 of it."
-)
+@model_options
+@click.option("--generator", metavar="FILE|HASH", help="As --model-weights, for a model without a name.")
 @watermark_options(
     "Hide a number in the pixels, too, that leads to the registration when the manifest is gone: in facechain's own way, or "
     "as a TrustMark by Adobe."
@@ -79,6 +79,7 @@ def mark(
     out: Path,
     author: str | None,
     network: str | None,
+    model: Model | None,
     generator: str | None,
     watermark: WatermarkChoice,
     source_type: str | None,
@@ -100,7 +101,8 @@ def mark(
     origin = Origin(
         network=trusted_network(network, data_dir),
         author=None if author is None else public_key(data_dir, author),
-        generator=None if generator is None else _digest(generator),
+        generator=None if generator is None else weights_hash("--generator", generator),
+        model=model,
     )
     options = MarkOptions(
         source_type=None if source_type is None else SourceType(source_type), remove_prompts=remove_prompts
@@ -133,16 +135,6 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
         say(f"error: {problem}")
     if problems:
         raise problems[0]
-
-
-def _digest(generator: str) -> bytes:
-    import hashlib
-
-    found = hash_unless_file(generator)
-    if found is not None:
-        return found
-    with Path(generator).open("rb") as file:
-        return hashlib.file_digest(file, "sha256").digest()
 
 
 def _named(source: str, error: Any) -> Exception:

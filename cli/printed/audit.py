@@ -310,11 +310,15 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
 
 def _stage_facts(stage: Stage) -> str:
     from ...consensus.kinds import StageType
+    from ...media.marks.model import VERSION_DETAIL, model_label, version_in
 
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)
-    details = ", ".join(f"{key} {value}" for key, value in stage.details)
-    return f"{stage.name} ({details})" if details else stage.name
+    name = model_label(stage.name, version_in(stage))
+    details = [f"{key} {value}" for key, value in stage.details if key != VERSION_DETAIL]
+    if stage.stage_type is StageType.TRAINING and not details and any(stage.artifact):
+        details = [f"weights {stage.artifact.hex()}"]
+    return f"{name} ({', '.join(details)})" if details else name
 
 
 def _retracted(story: Story) -> str:

@@ -75,6 +75,7 @@ def _manifest_rows(manifest: Mapping[str, Any]) -> Iterator[_Row]:
         by = f", according to step {manifest['origin_step'] + 1}" if len(steps) > 1 else ""
         yield "origin", _ORIGIN[manifest["origin"]] + by
     yield "camera", active["camera"]
+    yield "model", active["model"]
     yield "made with", ", ".join(active["software"])
     yield "source", ", ".join(manifest["sources"])
     yield "actions", ", ".join(manifest["actions"])

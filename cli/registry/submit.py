@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ..common.model_options import model_options
 from ..common.options import (
     LongNameOption,
     api_option,
@@ -31,6 +32,7 @@ from ..printed.submission import receipt_lines
 
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
+    from ...media.marks.model import Model
     from ...node.client.submitting.submission import SubmissionReceipt
 
 __all__ = (
@@ -48,6 +50,7 @@ __all__ = (
 @click.command(
     epilog=examples(
         "facechain submit --batch faces/ --key alice",
+        "facechain submit --batch outputs/ --key alice --model sdxl --model-version 1.0",
         "facechain submit --batch batch.zip --key alice --wait 2 --json",
         "facechain submit --batch faces/ --key alice --encrypt",
         "facechain submit --resume",
@@ -79,6 +82,7 @@ __all__ = (
 @click.option(
     "--dry-run", cls=LongNameOption, is_flag=True, help="Read and check the batch; sign and send nothing."
 )
+@model_options
 @api_option
 @wait_options
 @passphrase_file_option
@@ -95,6 +99,7 @@ def submit(
     skip_damaged: bool,
     no_objects: bool,
     dry_run: bool,
+    model: Model | None,
     target: Target,
     wait: int,
     as_json: bool,
@@ -114,11 +119,17 @@ def submit(
             got="--resume",
             advice="facechain outbox list shows what is kept",
         )
+    if resume and model is not None:
+        raise UsageError(
+            "--model cannot be used with --resume: a batch in the outbox keeps the model that it has"
+        )
     if batch is None:
         _resume_all(target, wait=wait, key=key, as_json=as_json)
         return
     if dry_run:
-        _describe(target, batch, private=private or encrypt, skip_damaged=skip_damaged, as_json=as_json)
+        _describe(
+            target, batch, private=private or encrypt, skip_damaged=skip_damaged, model=model, as_json=as_json
+        )
         return
     if key is None:
         raise UsageError("option --key", expected="the name of a ledger key", got="none")
@@ -131,6 +142,7 @@ def submit(
         encrypt=encrypt,
         with_objects=not no_objects,
         skip_damaged=skip_damaged,
+        model=model,
         on_receipt=lambda receipt: _emit(receipt, as_json=as_json),
     )
 
@@ -171,12 +183,15 @@ def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) ->
         raise failures[0]
 
 
-def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool, as_json: bool) -> None:
+def _describe(
+    target: Target, batch: Path, *, private: bool, skip_damaged: bool, model: Model | None, as_json: bool
+) -> None:
     """Print what would be submitted."""
+    from ...node.client.batch.named_model import with_model
     from ...node.client.submitting.submission import make_draft, records_per_part, split
 
     with bars() as progress:
-        folder = read_folder(batch, progress, skip_damaged=skip_damaged)
+        folder = with_model(read_folder(batch, progress, skip_damaged=skip_damaged), model)
     genesis = _genesis(target)
     draft = make_draft(
         folder, author=b"", network=genesis.network_id, key="", private=private, wait=0, with_objects=False
@@ -191,6 +206,7 @@ def _describe(target: Target, batch: Path, *, private: bool, skip_damaged: bool,
         "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in draft.sizes],
         "public": draft.public,
         "stages": [stage.label for stage in folder.stages],
+        "model": next((stage.name for stage in folder.stages if stage.label == folder.model), folder.model),
         "parts": [len(part.payload.records) for part in parts],
         "images_per_part": records_per_part(genesis.params, public=draft.public),
         "payload_bytes": sum(len(part.payload.encode()) for part in parts),

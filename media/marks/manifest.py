@@ -96,7 +96,7 @@ def define_manifest(
     """
     from ... import __version__
 
-    model = _model_in(registration)
+    model = model_in(registration)
     agent = {} if model is None else {"softwareAgent": model.software_agent()}
     actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
     if has_earlier:  # somebody else told of its making; this one adds to the words, not to the picture
@@ -122,7 +122,8 @@ def define_manifest(
     }
 
 
-def _model_in(registration: Mapping[str, str]) -> Model | None:
+def model_in(registration: Mapping[str, str]) -> Model | None:
+    """Return the model that our assertion names. One from a file may raise MarkError, TypeError or ValueError."""
     if MODEL not in registration:
         return None
     weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None

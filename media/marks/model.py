@@ -58,6 +58,11 @@ class Model:
         """Return the model itself, or a model with only this name."""
         return cls(name=model) if isinstance(model, str) else model
 
+    @property
+    def label(self) -> str:
+        """Its name and version as people read them."""
+        return model_label(self.name, self.version)
+
     def stage(self) -> Stage:
         """Return the stage that a batch names as its model."""
         return Stage(

@@ -47,7 +47,10 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
     finding = Finding.MARKED if is_synthetic else Finding.OTHERWISE
     what, who, caveat = _origin_words(manifest), _signer(step), _caveat(manifest)
     signed = f"signed it{on_date(step.time)}" + (f" using {step.software[0]}" if step.software else "")
-    headline = f"This image is {what}, according to {who}, who {signed}{'; ' if caveat else ''}{caveat}."
+    model = f" (model: {step.model})" if is_synthetic and step.model else ""
+    headline = (
+        f"This image is {what}{model}, according to {who}, who {signed}{'; ' if caveat else ''}{caveat}."
+    )
     if manifest.is_broken:
         finding = Finding.ALTERED if is_synthetic else finding
         headline = (
@@ -60,7 +63,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
         text=f"{who} signed that it is {what} ({', '.join(manifest.sources) or step.camera}); {caveat or 'it is unchanged since'}",
         sure=_confidence(manifest),
         headline=headline,
-        note=f"In its Content Credentials, {who} states that it is {what}{'; ' if caveat else ''}{caveat}.",
+        note=f"In its Content Credentials, {who} states that it is {what}{model}{'; ' if caveat else ''}{caveat}.",
         confirmed=False if finding is Finding.ALTERED else None,
         is_camera=manifest.origin is Origin.CAMERA,
     )

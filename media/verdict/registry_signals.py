@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from ...consensus.audit.outcome import Result, author_label, objections, result_of
 from ...consensus.audit.revocation import Cause
+from ..marks.model import model_label, version_in
 from ..matching.comparison import Outcome
 from .results import Confidence, Finding, Signal, SignalResult
 from .wording import on_date, sentence
@@ -245,4 +246,7 @@ def _author(provenance: Story) -> str:
 
 
 def _model(provenance: Story) -> str:
-    return " (no model named)" if provenance.model is None else f" (model: {provenance.model.stage.name})"
+    if provenance.model is None:
+        return " (no model named)"
+    stage = provenance.model.stage
+    return f" (model: {model_label(stage.name, version_in(stage))})"

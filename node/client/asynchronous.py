@@ -35,6 +35,7 @@ from .submitting.outbox import Outbox
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...media.files.finder import LeftOut
+    from ...media.marks.model import Model
     from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.many import Audited
@@ -256,6 +257,7 @@ class AsyncNodeClient:
         encrypt: bool = False,
         upload: bool = True,
         skip_damaged: bool = False,
+        model: Model | str | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key; return once the node has them on its disk, or `wait` blocks confirm them.
@@ -271,8 +273,10 @@ class AsyncNodeClient:
             encrypt: the same, and upload the images encrypted, for viewers that you choose.
             upload: hand the node the images, which it shows.
             skip_damaged: go without images of a folder that cannot be registered; the receipt names them.
+            model: the model that generated the images, or its name; by default the one that their manifests name.
             on_progress: called with the step, what is done and how much there is; in another thread while images are read.
         """
+        from ...media.marks.model import Model
         from .submitting.sequence import Submitter
 
         folder = await in_thread(_read_batch, images, on_progress, skip_damaged)
@@ -291,6 +295,7 @@ class AsyncNodeClient:
             private=private,
             encrypt=encrypt,
             upload=upload,
+            model=None if model is None else Model.of(model),
         )
 
     def _outbox(self) -> Outbox:

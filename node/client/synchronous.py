@@ -16,6 +16,7 @@ from .compliance import SAMPLE_IMAGES
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...media.files.finder import LeftOut
+    from ...media.marks.model import Model
     from ...media.marks.trustmark_reader import TrustMarkReader
     from .auditing.asked import Given
     from .auditing.audit import Audit
@@ -165,6 +166,7 @@ class NodeClient:
         encrypt: bool = False,
         upload: bool = True,
         skip_damaged: bool = False,
+        model: Model | str | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
         """Register images under a key; see `AsyncNodeClient.submit`. `on_progress` is called in other threads."""
@@ -178,6 +180,7 @@ class NodeClient:
                 encrypt=encrypt,
                 upload=upload,
                 skip_damaged=skip_damaged,
+                model=model,
                 on_progress=on_progress,
             )
         )

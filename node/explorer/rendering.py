@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import re
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
@@ -15,6 +16,7 @@ from typing import Any, Final
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
+from ...media.marks.model import VERSION_DETAIL, model_label
 from ...media.verdict.wording import on_date, sentence
 from ..api.views.standing import claims_replaced_faces
 from .terms import TERMS
@@ -34,6 +36,11 @@ def short(text: str) -> str:
 def short_hashes(text: str) -> str:
     """Return a sentence with every hash in it shortened."""
     return re.sub("[0-9a-f]{64}", lambda found: short(found[0]), text)
+
+
+def stage_label(stage: Mapping[str, Any]) -> str:
+    """Return the name of a stage as the API shows it; that of a model with its version."""
+    return model_label(stage["name"], stage["details"].get(VERSION_DETAIL))
 
 
 def when(time_ms: int) -> str:
@@ -84,8 +91,10 @@ def environment() -> Environment:
         lstrip_blocks=True,
     )
     made.filters.update(short=short, when=when, iso=iso, count=count, size=size, ago=ago)
-    made.filters.update(on_date=on_date, sentence=sentence, short_hashes=short_hashes)
     made.tests.update(replaced_faces=claims_replaced_faces)
+    made.filters.update(
+        on_date=on_date, sentence=sentence, short_hashes=short_hashes, stage_label=stage_label
+    )
     made.globals.update(static_version=static_version(), terms=TERMS)
     return made
 

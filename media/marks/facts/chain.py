@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from ....consensus.base.errors import DecodeError
 from ..manifest_store import ACTIONS, maps_in
+from ..model import DISCLOSURE, model_label
 from ..source_type import term_of
 from .values import ACTIVE, PARENT, Origin, Step
 
@@ -153,9 +154,27 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
         step,
         camera=" ".join(_names(map(fields.get, ("Make", "Model")))) or None if is_capture else None,
         software=_names(software or [manifest.get("claim_generator")])[:NAMES_MAX],
+        model=_model(manifest, actions),
         actions=_names(action.get("action") for action in actions)[:NAMES_MAX],
         sources=_terms((*_action_sources(actions, templates), *sources)),
     )
+
+
+def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) -> str | None:
+    """Return the first model that is disclosed, with the version of a software agent of the same name."""
+    disclosures = (
+        item.get("data")
+        for item in maps_in(manifest, "assertions")
+        if str(item.get("label")).startswith(DISCLOSURE)
+    )
+    names = _names(content.get("modelName") for content in disclosures if isinstance(content, dict))
+    if not names:
+        return None
+    agents = (action.get("softwareAgent") for action in actions)
+    versions = _names(
+        item.get("version") for item in agents if isinstance(item, dict) and item.get("name") == names[0]
+    )
+    return model_label(names[0], next(iter(versions), None))
 
 
 def _action_sources(

@@ -11,6 +11,7 @@ from ....consensus.base.errors import DecodeError
 from ...files import jumbf
 from ...files.cbor import read_cbor, read_cose
 from ..manifest_store import ACTIONS, SAID_BYTES_MAX, read_assertions
+from ..model import DISCLOSURE
 from .chain import METADATA, shorten
 from .values import Step
 
@@ -23,7 +24,7 @@ _X5CHAIN: Final = (33, "x5chain")
 
 def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
     """Describe a manifest as C2PA's library does, and name who claims to have signed it; DecodeError."""
-    said = list(read_assertions(manifest, (ACTIONS, INGREDIENT, *METADATA)))
+    said = list(read_assertions(manifest, (ACTIONS, DISCLOSURE, INGREDIENT, *METADATA)))
     claim = read_cbor(_part(manifest, "c2pa.claim") or b"\xa0")
     claim = claim if isinstance(claim, dict) else {}
     software = claim.get("claim_generator_info")

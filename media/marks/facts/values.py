@@ -69,6 +69,8 @@ class Step:
     signer: str | None = None
     organisation: str | None = None
     software: tuple[str, ...] = ()
+    model: str | None = None
+    """The generator that its `c2pa.ai-disclosure` names, with the version if an action states one."""
     actions: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
     """IPTC's Digital Source Types, by their short names."""

@@ -88,8 +88,8 @@ def can_start() -> bool:
 
 
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
-    if isinstance(found, BatchRejected) or found.watermark is not None:  # the parent examines these again
-        return REFUSED
+    if isinstance(found, BatchRejected) or found.watermark is not None or found.model is not None:
+        return REFUSED  # the parent examines these again
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),
         *(found.width, found.height, found.size_bytes),

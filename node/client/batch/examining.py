@@ -9,7 +9,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ....media.files.source import Source
 from ....media.pixels.frames import is_large
@@ -17,7 +17,10 @@ from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_has
 from ....media.pixels.perceptual import perceptual_hash
 from ....media.pixels.small_pictures import read_together
 from .source import BatchRejected
-from .watermarks import WatermarkFacts, examine_watermark
+from .watermarks import WatermarkFacts, examine_watermark, read_model
+
+if TYPE_CHECKING:
+    from ....media.marks.model import Model
 
 GROUP_BYTES: Final = 2**20
 """Of the files that are decoded together."""
@@ -40,6 +43,8 @@ class ImageFacts:
     media_type: str
     watermark: WatermarkFacts | None = None
     """None unless a manifest in the file names one."""
+    model: Model | None = None
+    """The model that its manifest names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,4 +114,5 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         size_bytes=len(file.data),
         media_type=pixels.media_type,
         watermark=examine_watermark(file.data, pixels, digest),
+        model=read_model(file.data),
     )

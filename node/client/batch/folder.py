@@ -14,7 +14,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from itertools import groupby
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
@@ -27,7 +27,10 @@ from .numbering import find_numbers, indices_of
 from .opened import open_source
 from .plain import Sizes, read_images_of
 from .source import BatchRejected
-from .stages import StageDraft, read_stage_list
+from .stages import MODEL_LABEL, StageDraft, model_stage, read_stage_list
+
+if TYPE_CHECKING:
+    from ....media.marks.model import Model
 
 FORMAT: Final = "facechain-batch-1"
 STAGES_FORMAT: Final = "facechain-stages-1"
@@ -87,6 +90,8 @@ class BatchFolder:
     """Of watermarks that will not lead to this batch, and of manifests that do not fit their images."""
     source: Source | None = None
     """Where the images are when `path` does not lead to them."""
+    marked_model: Model | None = None
+    """The model that the manifests of all images name, if the batch's model is taken from them."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -177,7 +182,7 @@ def _read_plain(
         )
         for image, index in zip(images, indices, strict=True)
     )
-    return BatchFolder(
+    folder = BatchFolder(
         path=path,
         names=names,
         width=images[0].width,
@@ -200,6 +205,20 @@ def _read_plain(
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
     )
+    return _with_marked_model(folder, {image.model for image in images})
+
+
+def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
+    """Name the model that the manifests of all images name, unless the folder has stage records of its own."""
+    model = next(filter(None, models), None)
+    if folder.stages or model is None:
+        return folder
+    if len(models) > 1:
+        warning = (
+            "the images' manifests do not all name the same model; submit each model's images separately"
+        )
+        return replace(folder, warnings=(*folder.warnings, warning))
+    return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL, marked_model=model)
 
 
 def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:

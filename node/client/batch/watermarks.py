@@ -1,4 +1,4 @@
-"""What an image file says about its watermark: the 8 bytes, and the seed that they stand for.
+"""What an image file says about its watermark (the 8 bytes, and the seed that they stand for) and about its model.
 
 Manifests are read without checking a signature, so nothing here rests on their word. Our own watermark is read from the
 pixels. A TrustMark needs trained models, so it is taken from a manifest that was made for exactly these pixels.
@@ -9,11 +9,15 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
+from ....media.errors import MarkError
 from ....media.pixels.image import Pixels
 from ....media.watermark_code import CODE_BYTES
+
+if TYPE_CHECKING:
+    from ....media.marks.model import Model
 
 SMALLEST_SIDE: Final = 96
 """No watermark is read from an image with a shorter side, so its manifest is not looked for."""
@@ -53,6 +57,18 @@ def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> Waterma
         seeds=tuple(filter(None, (_hex(item, SEED, SEED_BYTES) for item in named))),
         fits_manifest=has_same_pixels and code is not None and code == claimed,
     )
+
+
+def read_model(data: bytes) -> Model | None:
+    """Return the model that the newest manifest of ours names; None without one that a stage could hold."""
+    if b"c2pa.ai-disclosure" not in data:
+        return None
+    from ....media.marks.manifest import model_in
+
+    try:
+        return model_in(next(iter(_registrations(data)), {}))
+    except (MarkError, TypeError, ValueError):
+        return None
 
 
 def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> bytes | None:

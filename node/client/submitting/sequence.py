@@ -6,13 +6,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from ..base.errors import ClientError
+from ..base.errors import ClientError, UsageError
 from ..base.threads import in_thread
 from .delivery import Delivery, Progress
 from .submission import make_draft
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
+    from ....media.marks.model import Model
     from ..base.api import NodeApi
     from ..batch.folder import BatchFolder
     from .outbox import Group, Outbox
@@ -43,10 +44,13 @@ class Submitter:
         private: bool,
         encrypt: bool,
         upload: bool,
+        model: Model | None = None,
     ) -> SubmissionReceipt:
         """Keep a batch in the outbox and deliver it. `author` is the public key; `key_name` is kept for resuming."""
+        from ..batch.named_model import with_model
         from ..batch.sealing import sealed_records
 
+        folder = with_model(folder, model)
         draft = make_draft(
             folder,
             author=author,
@@ -59,6 +63,11 @@ class Submitter:
         )
         records = await in_thread(sealed_records, folder, self.open_key()) if encrypt else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
+        if model is not None and not set(folder.stages) <= set(group.draft().stages):
+            raise UsageError(
+                f"the images of {folder.path} were already submitted with another model or with none",
+                advice="a registration cannot be changed; leave out --model to get its receipt",
+            )
         return await self.deliver(group, wait=wait, folder=folder, upload=upload)
 
     async def deliver(

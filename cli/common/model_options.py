@@ -1,0 +1,54 @@
+"""The options that name the model which generated some images."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..errors import UsageError
+from .hexadecimal import hash_unless_file
+from .options import gathered
+
+if TYPE_CHECKING:
+    from ...media.marks.model import Model
+
+
+def model_options(command: Callable[..., object]) -> Callable[..., object]:
+    """Add `--model`, `--model-version` and `--model-weights`, handed on as `model: Model | None`."""
+    command = gathered("model", _model, "model", "model_version", "model_weights")(command)
+    for option in (
+        click.option(
+            "--model-weights", metavar="FILE|HASH", help="The model's weights: their file, or its SHA-256."
+        ),
+        click.option("--model-version", metavar="TEXT", help="The model's version."),
+        click.option("--model", metavar="NAME", help="Name of the model that generated the images."),
+    ):
+        command = option(command)
+    return command
+
+
+def weights_hash(option: str, given: str) -> bytes:
+    """Return the SHA-256 that an option gives in hex, or that of the file which it names."""
+    import hashlib
+
+    found = hash_unless_file(given)
+    if found is not None:
+        return found
+    if not Path(given).is_file():
+        raise UsageError(f"option {option}", expected="a file or a SHA-256 of 64 hex digits", got=given)
+    with Path(given).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").digest()
+
+
+def _model(*, model: str | None, model_version: str | None, model_weights: str | None) -> Model | None:
+    if model is None:
+        if model_version is not None or model_weights is not None:
+            raise UsageError("--model-version and --model-weights need the model's name: add --model NAME")
+        return None
+    from ...media.marks.model import Model
+
+    weights = None if model_weights is None else weights_hash("--model-weights", model_weights)
+    return Model(name=model, version=model_version, weights=weights)

@@ -1,0 +1,41 @@
+"""The model that a submitter names for a batch, checked against what the batch itself says."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from .source import BatchRejected
+from .stages import MODEL_LABEL, model_stage
+
+if TYPE_CHECKING:
+    from ....media.marks.model import Model
+    from .folder import BatchFolder
+
+
+def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
+    """Return a batch that names this model. The images' manifests may add its version or the hash of its weights.
+
+    Raises:
+        BatchRejected: the manifests name another model, or the batch has stage records of its own.
+    """
+    if model is None:
+        return folder
+    marked = folder.marked_model
+    if marked is not None:
+        model = _completed(model, marked)
+        if model != _completed(marked, model):
+            raise BatchRejected(
+                f"the manifests in {folder.path} name another model, version or weights ({marked.label})",
+                advice="leave out --model, or mark the images again",
+            )
+    elif folder.stages:
+        raise BatchRejected(
+            f"{folder.path} has stage records of its own",
+            advice="name the model there, and leave out --model",
+        )
+    return replace(folder, stages=(model_stage(model),), model=MODEL_LABEL)
+
+
+def _completed(model: Model, other: Model) -> Model:
+    return replace(model, version=model.version or other.version, weights=model.weights or other.weights)
