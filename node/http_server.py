@@ -25,6 +25,7 @@ from .api.middleware import answer
 from .api.openapi import PATH as OPENAPI_PATH
 from .api.openapi import openapi_document
 from .api.routes import ROUTES
+from .api.storage_upkeep import maintain_bucket
 from .api.stray_uploads import sweep_uploads
 from .explorer.frame import lost_as_page
 from .explorer.pages import add_pages
@@ -112,7 +113,7 @@ class ApiServer:
         self._context: ApiContext | None = None
         self._runner: web.AppRunner | None = None
         self._site: asyncio.Server | None = None
-        self._sweeping: asyncio.Task[None] | None = None
+        self._upkeep: list[asyncio.Task[None]] = []
         self._port = 0
 
     @property
@@ -144,6 +145,8 @@ class ApiServer:
                 quota_bytes=config.object_quota_bytes,
                 fetched=None if config.images is None else config.images.fetched,
                 hidden=None if config.images is None else config.images.hidden,
+                files=None if config.images is None else config.images.uploaded,
+                max_file_bytes=config.object_bytes_max,
             )
         reader, links = SnapshotReader(self._node.chain), LinkProver(config.links)
         self._context = ApiContext(
@@ -152,7 +155,7 @@ class ApiServer:
             reader=reader,
             objects=objects,
             metrics=Metrics(self._node, objects),
-            manifests=None if config.objects is None else ManifestIndex(config.objects),
+            manifests=None if objects is None else ManifestIndex(objects.files.root, objects.files.remote),
             proofs=ProofFiles(links, reader.batches),
             absence=AbsenceProver(links),
         )
@@ -175,7 +178,10 @@ class ApiServer:
         )
         self._port = int(listening.getsockname()[1])
         if objects is not None:
-            self._sweeping = asyncio.create_task(sweep_uploads(self._context, objects), name="sweep-uploads")
+            self._upkeep = [
+                asyncio.create_task(sweep_uploads(self._context, objects), name="sweep-uploads"),
+                asyncio.create_task(maintain_bucket(objects.files), name="maintain-bucket"),
+            ]
         return self
 
     async def _listen(self) -> socket.socket:
@@ -193,10 +199,12 @@ class ApiServer:
         if self._runner is None or self._context is None or self._site is None:
             return
         self._site.close()
-        if self._sweeping is not None:
-            self._sweeping.cancel()
+        for task in self._upkeep:
+            task.cancel()
         for subscription in list(self._context.streams):
             subscription.end()
         with contextlib.suppress(asyncio.CancelledError):
             await self._runner.cleanup()
         await asyncio.to_thread(self._context.reader.close)
+        if self._context.objects is not None:
+            await asyncio.to_thread(self._context.objects.files.close)

@@ -265,6 +265,8 @@ class Node:
                 register=self._register,
                 trust_lists=self._trust_lists,
                 objects=self.config.layout.objects,
+                object_quota_bytes=self.config.uploaded_images_mib * 2**20,
+                object_bytes_max=self.config.max_image_mib * 2**20,
                 images=self.peering.images,
                 links=self.config.data_dir / "links",
                 connections_max=api_connections_max(),

@@ -177,6 +177,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             equivocations=record(blocks=NUMBER, statements=NUMBER, keys=NUMBER),
             checkpoint=maybe(_BLOCK_NAME),
             images=maybe(record(held=NUMBER, fetched=NUMBER, bytes=NUMBER)),
+            uploads=maybe(record(bytes=NUMBER, capacity_bytes=NUMBER, max_file_bytes=NUMBER)),
         ),
         "get_params": record(retarget=TEXT, spacing_ms=NUMBER, pow_limit_bits=TEXT, quorum=NUMBER),
         "get_genesis": record(

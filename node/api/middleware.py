@@ -15,6 +15,7 @@ from aiohttp.typedefs import Handler
 
 from ...consensus.base.errors import ConsensusError
 from ..chain.runner import StorePaused
+from ..pictures.bucket import StorageUnavailable
 from ..store.errors import StoreError
 from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .auth.access import token_required
@@ -22,6 +23,7 @@ from .auth.token import carries_token
 from .auth.tokens import Scope
 from .base.caching import unless_known
 from .base.limits import RETRY_AFTER_SECONDS
+from .base.objects import storage_unavailable
 from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
@@ -96,6 +98,8 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         response = ApiProblem(
             503, "store-unavailable", str(error), headers={"Retry-After": seconds}
         ).response()
+    except StorageUnavailable as error:
+        response = storage_unavailable(error).response()
     except ConsensusError as error:
         response = problem_of(error).response()
     except Exception:  # noqa: BLE001 - a fault in one handler is one 500, not the node's end

@@ -15,6 +15,7 @@ from functools import partial
 from random import SystemRandom
 
 from ..chain.runner import ChainRunner
+from ..pictures.bucket_files import BucketFiles
 from ..pictures.folders import ImageFolders
 from ..settings.config import NodeConfig
 from ..store.errors import StoreError
@@ -77,6 +78,9 @@ class Peering:
             config.layout.objects,
             fetched_bytes=config.fetched_images_mib * 2**20,
             hidden=config.layout.hidden_pictures,
+            remote=BucketFiles(config.image_store, config.layout.bucket_index)
+            if config.image_store
+            else None,
         )
         self.hub = PeerHub(
             runner=runner,

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
+from .bucket_files import BucketFiles
 from .fetched import FetchedImages
-from .hashed_files import HashedFiles
 from .hidden import HiddenPictures
+from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
 """Folder of fetched images, in that of the uploaded ones."""
@@ -22,16 +23,18 @@ FETCHED: Final = "fetched"
 class ImageFolders:
     """Both at once."""
 
-    uploaded: HashedFiles
+    uploaded: UploadedFiles
     fetched: FetchedImages
     hidden: HiddenPictures = field(default_factory=HiddenPictures)
     """They are handed to nobody and not fetched."""
 
     @classmethod
-    def at(cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None) -> Self:
+    def at(
+        cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None, remote: BucketFiles | None = None
+    ) -> Self:
         """Return the folders under one; nothing is made or looked at yet."""
         fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
-        return cls(uploaded=HashedFiles(root), fetched=fetched, hidden=HiddenPictures(hidden))
+        return cls(uploaded=UploadedFiles(root, remote), fetched=fetched, hidden=HiddenPictures(hidden))
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return an image's bytes, or the first of them; None when it is not here, or hidden."""

@@ -22,7 +22,13 @@ from ..protocol.byte_allowance import ByteAllowance
 from ..protocol.file_fetch import set_bits
 from ..store.errors import StoreError
 from ..wire.chunks import cut_files
-from ..wire.limits import FILE_BURST_BYTES, FILE_BYTES_PER_SECOND, MAX_FILES_LISTED
+from ..wire.limits import (
+    FILE_BURST_BYTES,
+    FILE_BYTES_PER_SECOND,
+    MAX_FILE_BYTES,
+    MAX_FILE_CHUNK_BYTES,
+    MAX_FILES_LISTED,
+)
 from ..wire.messages import Files, GetFiles, GetHeldFiles, HeldFiles
 from .block_images import block_files, private_files
 from .folders import ImageFolders
@@ -51,6 +57,7 @@ class ImageServer:
         self._lists: OrderedDict[bytes, _Listed] = OrderedDict()
         self._allowances: dict[PeerId, ByteAllowance] = {}
         self._reading = asyncio.Lock()
+        self._last = (b"", b"")
 
     def on_disconnected(self, peer: PeerId) -> None:
         """Forget a peer."""
@@ -76,9 +83,23 @@ class ImageServer:
         files, private = self._files_of(message.block_hash)
         listed = files[message.start : message.start + MAX_FILES_LISTED]
         held = self._folders.held(listed)
+        held = [item for item in held if self._fits(listed[item])]
         return set_bits(
             [item for item in held if listed[item] not in private or self._is_sealed(listed[item])]
         )
+
+    def _fits(self, digest: bytes) -> bool:
+        """Tell whether a file is within the limit of the wire protocol: a peer bans the sender of a larger one."""
+        return self._folders is not None and (self._folders.uploaded.size_of(digest) or 0) <= MAX_FILE_BYTES
+
+    def _file(self, folders: ImageFolders, digest: bytes) -> bytes | None:
+        """Return a file for a peer. The last large one is remembered, since each of its parts is a request."""
+        if digest == self._last[0] and folders.held((digest,)):
+            return self._last[1]
+        data = folders.get(digest) if self._fits(digest) else None
+        if data is not None and len(data) > MAX_FILE_CHUNK_BYTES:
+            self._last = digest, data
+        return data if data is None or len(data) <= MAX_FILE_BYTES else None
 
     def _is_sealed(self, digest: bytes) -> bool:
         return self._folders is not None and is_sealed(self._folders.get(digest, size=len(MAGIC)) or b"")
@@ -103,6 +124,6 @@ class ImageServer:
             self._allowances[peer] = allowance
         if self._folders is None or not allowance.has_left(now):
             return NO_FILES
-        answer = await self._read(partial(cut_files, message, self._folders.get), NO_FILES)
+        answer = await self._read(partial(cut_files, message, partial(self._file, self._folders)), NO_FILES)
         allowance.take(len(answer.data))
         return answer

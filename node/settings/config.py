@@ -21,8 +21,10 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from ..wire.handshake import PROTOCOL_VERSIONS
+from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .data_dir import DataDir, default_data_dir
 from .kinds import (
+    BUCKET,
     CHAINWORK,
     ENDPOINT,
     FLAG,
@@ -54,6 +56,10 @@ COMMENT_COLUMNS: Final = 98
 WORKERS_MAX: Final = 1024
 CONNECTIONS_MAX: Final = 10_000
 HEIGHT_MAX: Final = 2**63 - 1
+IMAGE_MIB_MAX: Final = 64
+"""Clients read no longer answer than this."""
+UPLOADED_IMAGES_MIB: Final = 2**20
+"""1 TiB. On most disks the free space is the limit that is reached first."""
 
 
 class ConfigError(Exception):
@@ -137,6 +143,15 @@ class NodeConfig:
     )
     fetched_images_mib: int = _setting(
         1024, whole(0, 2**30), "MiB of images to keep from peers; 0 fetches none"
+    )
+    uploaded_images_mib: int = _setting(
+        UPLOADED_IMAGES_MIB, whole(0, 2**40), "MiB of uploaded images to keep; more are refused"
+    )
+    max_image_mib: int = _setting(
+        MAX_HTTP_BODY_BYTES >> 20, whole(1, IMAGE_MIB_MAX), "MiB that one uploaded image may have"
+    )
+    image_store: str | None = _setting(
+        None, BUCKET, "s3://BUCKET/PREFIX for uploaded images; default: the data directory"
     )
     mine: bool = _setting(
         default=False, kind=FLAG, about="whether to mine blocks, which needs a key with the role producer"

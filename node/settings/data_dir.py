@@ -102,6 +102,11 @@ class DataDir:
         return self.root / "tokens"
 
     @property
+    def bucket_index(self) -> Path:
+        """The list of uploaded images that are in S3-compatible storage."""
+        return self.root / "image-store.sqlite"
+
+    @property
     def hidden_pictures(self) -> Path:
         """Folder of the names of pictures that this node does not show."""
         return self.root / "hidden"

@@ -8,7 +8,8 @@ from __future__ import annotations
 from typing import Final
 
 from ....media.pixels.perceptual import MATCH_DISTANCE, MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
-from ...wire.limits import MAX_FILE_BYTES
+from ...settings.config import UPLOADED_IMAGES_MIB
+from ...wire.limits import MAX_HTTP_BODY_BYTES
 
 READER_THREADS: Final = 4
 """Threads in which the API reads the store, so that the event loop never waits for a disk."""
@@ -89,14 +90,23 @@ STATEMENTS_PER_REQUEST_MAX: Final = 256
 REGISTRATIONS_MAX: Final = 4
 """Batches that are made of received pictures at a time: reading them takes the processor."""
 
-OBJECT_BYTES_MAX: Final = MAX_FILE_BYTES
-"""One image of the object folder."""
+OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
+"""One uploaded image, unless `max_image_mib` is set."""
 
 OBJECTS_PER_REQUEST_MAX: Final = 16_384
 """Images of one `POST /v1/objects`; its body has the same limit as every other."""
 
-OBJECT_QUOTA_BYTES: Final = 2 << 30
-"""All images of the object folder."""
+OBJECT_QUOTA_BYTES: Final = UPLOADED_IMAGES_MIB << 20
+"""All uploaded images, unless `uploaded_images_mib` is set."""
+
+OBJECT_FREE_DISK_BYTES: Final = 512 << 20
+"""What uploads leave of the disk for the chain. Fetched images leave more, so they give way first."""
+
+OBJECT_WARNING_SHARE: Final = 0.8
+"""Of the space for uploads, from which the operator is warned."""
+
+BUCKET_WRITES_AT_ONCE: Final = 8
+"""Files of one request that are on their way to a bucket."""
 
 READ_BODY_SECONDS: Final = 30.0
 """For the whole body of a request to arrive."""

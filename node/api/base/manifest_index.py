@@ -6,10 +6,11 @@ and go without a word, so the folders are looked at before each answer. Calls do
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -18,6 +19,7 @@ from ....consensus.base.errors import DecodeError
 from ....consensus.base.hashing import HASH_BYTES, sha256
 from ....media.marks.iscc_units import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
 from ....media.marks.manifest_store import FINGERPRINT, Manifest, find_store, read_manifest
+from ...pictures.bucket_files import FILES_PER_STEP, BucketFiles
 from .limits import MANIFESTS_PER_STEP
 
 if TYPE_CHECKING:
@@ -45,9 +47,12 @@ SETTLED_NS: Final = 2 * 10**9
 class ManifestIndex:
     """See the module. Threads may share it."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
         """`root` is the folder of images; the rows are read when somebody asks."""
         self._root = root
+        self._remote = remote
+        self._seen_remote: dict[int, int] = {}
+        """`BucketIndex.changes` when that part of the bucket was last looked through."""
         self._lock = threading.Lock()
         self._rows: NDArray[np.uint8] | None = None
         self._seen: dict[str, int] = {}
@@ -65,7 +70,20 @@ class ManifestIndex:
                 room -= len(new)
                 if time.time_ns() - changed > SETTLED_NS:
                     self._seen[folder] = changed
-            return True
+            return self._remote is None or self._catch_up_remote(self._remote)
+
+    def _catch_up_remote(self, remote: BucketFiles) -> bool:
+        room = FILES_PER_STEP
+        for first, changes in enumerate(list(remote.index.changes)):
+            if self._seen_remote.get(first) != changes:
+                new = self._unknown(first, remote.index.stored(first, before_s=math.inf))
+                files = ((digest, remote.get(digest)) for digest in new[:room])
+                self._add([_rows_in(digest, data) for digest, data in files if data is not None])
+                if len(new) > room:
+                    return False
+                room -= len(new)
+                self._seen_remote[first] = changes
+        return True
 
     def named(self, name: str) -> list[bytes]:
         """Return the hashes of the images whose newest manifest has this name."""
@@ -122,10 +140,12 @@ class ManifestIndex:
 
     def _new_files(self, folder: str) -> list[bytes]:
         names = [name for name in os.listdir(folder) if len(name) == 2 * HASH_BYTES]  # noqa: PTH208 - same
+        return self._unknown(int(folder[-2:], 16), map(bytes.fromhex, names))
+
+    def _unknown(self, first: int, digests: Iterable[bytes]) -> list[bytes]:
         rows = self._table()
-        first = int(folder[-2:], 16)
         known = {row[:HASH_BYTES].tobytes() for row in rows[rows[:, 0] == first]}
-        return [digest for digest in map(bytes.fromhex, names) if digest not in known]
+        return [digest for digest in digests if digest not in known]
 
 
 def manifest_of(data: bytes) -> tuple[bytes, Manifest] | None:
@@ -139,9 +159,13 @@ def manifest_of(data: bytes) -> tuple[bytes, Manifest] | None:
 
 def _rows_of(digest: bytes, path: str) -> bytes:
     try:
-        found = manifest_of(Path(path).read_bytes())
+        return _rows_in(digest, Path(path).read_bytes())
     except FileNotFoundError:
         return b""  # it went meanwhile, and may come again
+
+
+def _rows_in(digest: bytes, data: bytes) -> bytes:
+    found = manifest_of(data)
     if found is None:
         return digest.ljust(ROW_BYTES, b"\0")
     start = digest + _key(found[1].id)

@@ -1,15 +1,18 @@
-"""A local folder of images by file hash, so that the explorer has something to show.
+"""The images that the API stores and serves, by file hash.
 
-Owns the folder and its quota. It is a cache of public images, no part of the chain: an image that is not here
-is `object-not-available`, which says nothing about whether it is registered. Calls do file I/O; make them in
-an executor.
+Owns the limits for uploads. The files are no part of the chain: an image that is not here is `object-not-available`,
+which says nothing about whether it is registered. Calls do file and network I/O; make them in an executor.
 """
 
 from __future__ import annotations
 
+import logging
+import shutil
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from ....consensus.base.hashing import sha256
@@ -17,11 +20,48 @@ from ....media.files.formats import format_of
 from ....media.pixels.frames import check_image
 from ....media.pixels.plain_png import is_plain
 from ...keys.sealed_files import MAGIC, is_sealed
+from ...pictures.bucket import StorageUnavailable
 from ...pictures.fetched import FetchedImages
-from ...pictures.hashed_files import FOLDER_MODE, HashedFiles
 from ...pictures.hidden import HiddenPictures
-from .limits import OBJECT_BYTES_MAX, OBJECT_QUOTA_BYTES
+from ...pictures.uploaded import UploadedFiles
+from .limits import (
+    BUCKET_WRITES_AT_ONCE,
+    OBJECT_BYTES_MAX,
+    OBJECT_FREE_DISK_BYTES,
+    OBJECT_QUOTA_BYTES,
+    OBJECT_WARNING_SHARE,
+    RETRY_AFTER_SECONDS,
+)
 from .problems import ApiProblem
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UploadSpace:
+    """How much space uploaded images have and use."""
+
+    used_bytes: int
+    quota_bytes: int
+    capacity_bytes: int
+    """The quota, or less if the disk would be full before it."""
+
+    @property
+    def is_limited_by_disk(self) -> bool:
+        """Whether the disk is full before the quota is."""
+        return self.capacity_bytes < self.quota_bytes
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """Whether the operator should act. A quota of 0 is a decision, not a reason to warn."""
+        return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
+
+    def __str__(self) -> str:
+        cure = (
+            "free disk space or set image_store" if self.is_limited_by_disk else "raise uploaded_images_mib"
+        )
+        used, capacity = self.used_bytes / 2**20, self.capacity_bytes / 2**20
+        return f"uploads take {used:,.1f} of {capacity:,.1f} MiB; the node's operator can {cure}"
 
 
 class ObjectFolder:
@@ -34,14 +74,17 @@ class ObjectFolder:
         quota_bytes: int = OBJECT_QUOTA_BYTES,
         fetched: FetchedImages | None = None,
         hidden: HiddenPictures | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
     ) -> None:
-        self._files = HashedFiles(root)
+        self.files = UploadedFiles(root) if files is None else files
+        self.max_file_bytes = max_file_bytes
         self._fetched = fetched
         self._hidden = hidden or HiddenPictures()
         self._quota_bytes = quota_bytes
         self._lock = threading.Lock()
-        self._uploaded_bytes = 0
-        self._uploaded = 0
+        self._writing_bytes = 0
+        self._is_warned = self._is_refusing = False
         self.promises = 0
         """How often a submitter may have been told that images are here."""
 
@@ -53,24 +96,31 @@ class ObjectFolder:
         quota_bytes: int = OBJECT_QUOTA_BYTES,
         fetched: FetchedImages | None = None,
         hidden: HiddenPictures | None = None,
+        files: UploadedFiles | None = None,
+        max_file_bytes: int = OBJECT_BYTES_MAX,
     ) -> ObjectFolder:
         """Make the folder if it is missing, remove unfinished files, and count what is in it."""
-        folder = cls(root, quota_bytes=quota_bytes, fetched=fetched, hidden=hidden)
-        root.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
-        for _, state in folder._files.files():
-            folder._uploaded_bytes += state.st_size
-            folder._uploaded += 1
+        folder = cls(
+            root,
+            quota_bytes=quota_bytes,
+            fetched=fetched,
+            hidden=hidden,
+            files=files,
+            max_file_bytes=max_file_bytes,
+        )
+        folder.files.open()
+        folder._warn()
         return folder
 
     @property
     def size_bytes(self) -> int:
         """Bytes of all images."""
-        return self._uploaded_bytes + (0 if self._fetched is None else self._fetched.size_bytes)
+        return self.files.size_bytes + (0 if self._fetched is None else self._fetched.size_bytes)
 
     @property
     def count(self) -> int:
         """How many images there are."""
-        return self._uploaded + (0 if self._fetched is None else self._fetched.count)
+        return self.files.count + (0 if self._fetched is None else self._fetched.count)
 
     @property
     def fetched_count(self) -> int:
@@ -81,41 +131,36 @@ class ObjectFolder:
         """Return an image's bytes, or the first of them; None when it is not held, or hidden."""
         if digest in self._hidden:
             return None
-        data = self._files.get(digest, size=size)
+        data = self.files.get(digest, size=size)
         return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
 
     def __contains__(self, digest: bytes) -> bool:
-        is_here = digest in self._files or (self._fetched is not None and digest in self._fetched)
+        is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
         return is_here and digest not in self._hidden
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
         """Return which of these images were uploaded, so that they stay."""
         with self._lock:
             self.promises += 1
-        return self._files.among(digests)
+        return self.files.among(digests)
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
         """Return the uploads from before a Unix time whose hash begins with a byte."""
-        return self._files.written_before(time_s, first=first)
+        return self.files.written_before(time_s, first=first)
 
     def remove(self, digests: Collection[bytes], *, promises: int) -> int:
         """Delete uploads and return how many; none if there are more `promises` than when they were chosen."""
         with self._lock:
             if promises != self.promises:
                 return 0
-            before = self._uploaded
-            for digest in digests:
-                path = Path(self._files.path(digest))
-                with suppress(FileNotFoundError):
-                    size = path.stat().st_size
-                    path.unlink()
-                    self._uploaded_bytes -= size
-                    self._uploaded -= 1
-            return before - self._uploaded
+            return self.files.remove(digests)
 
     def can_show(self, digest: bytes) -> bool:
         """Tell whether an image is held that is not encrypted."""
-        head = self.get(digest, size=len(MAGIC))
+        try:
+            head = self.get(digest, size=len(MAGIC))
+        except StorageUnavailable:  # the page is still of use without the image
+            return False
         return head is not None and not is_sealed(head)
 
     def put(self, digest: bytes, data: bytes) -> bool:
@@ -125,14 +170,7 @@ class ObjectFolder:
             ApiProblem: 413 `oversized`, 422 `object-mismatch`, 507 `object-quota`.
             ImageRejected: the bytes are no image that can be registered.
         """
-        if len(data) > OBJECT_BYTES_MAX:
-            raise ApiProblem(
-                413,
-                "oversized",
-                f"expected an image of at most {OBJECT_BYTES_MAX} bytes, got {len(data)}",
-                expected=OBJECT_BYTES_MAX,
-                got=len(data),
-            )
+        self.check_size(len(data))
         if sha256(data) != digest:
             raise ApiProblem(
                 422,
@@ -148,35 +186,85 @@ class ObjectFolder:
         if not is_plain(data) and not is_sealed(data):
             check_image(data)
         with self._lock:
-            return self._write(digest, data)
-
-    def _write(self, digest: bytes, data: bytes) -> bool:
-        if digest in self._files:
-            self.promises += 1
-            return False
-        if self._uploaded_bytes + len(data) > self._quota_bytes:
-            raise ApiProblem(
-                507,
-                "object-quota",
-                f"expected at most {self._quota_bytes} bytes of images here, got {self._uploaded_bytes} already",
-                expected=self._quota_bytes,
-                got=self._uploaded_bytes + len(data),
-            )
-        self._files.write(digest, data)
-        self._uploaded_bytes += len(data)
-        self._uploaded += 1
+            if digest in self.files:
+                self.promises += 1
+                return False
+            self._check_space(len(data))
+            self._writing_bytes += len(data)
+        try:
+            self.files.write(digest, data)
+        finally:
+            with self._lock:
+                self._writing_bytes -= len(data)
         if self._fetched is not None:
             self._fetched.remove((digest,))
+        self._warn()
         return True
+
+    def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
+        """Keep images, given as hash and bytes, and return how many were new; the first failure ends it."""
+        if self.files.remote is None:
+            return sum(self.keep(*file) for file in files)
+        with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
+            return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
+
+    def check_size(self, size: int) -> None:
+        """Refuse a file of so many bytes if it is too large; ApiProblem 413."""
+        if size > self.max_file_bytes:
+            raise ApiProblem(
+                413,
+                "oversized",
+                f"the image has {size:,} bytes, and this node accepts at most {self.max_file_bytes:,} "
+                "(setting max_image_mib)",
+                expected=self.max_file_bytes,
+                got=size,
+            )
+
+    def space(self) -> UploadSpace:
+        """Return how much space uploads have and use. It reads no file and is safe to call on the event loop."""
+        used, capacity = self.files.size_bytes, self._quota_bytes
+        if self.files.remote is None:
+            with suppress(OSError):
+                free = shutil.disk_usage(self.files.root).free
+                capacity = min(capacity, used + max(free - OBJECT_FREE_DISK_BYTES, 0))
+        return UploadSpace(used_bytes=used, quota_bytes=self._quota_bytes, capacity_bytes=capacity)
+
+    def _check_space(self, size: int) -> None:
+        space = self.space()
+        needed = space.used_bytes + self._writing_bytes + size
+        if needed > space.capacity_bytes:
+            if not self._is_refusing:
+                self._is_refusing = True
+                _log.error("uploads are refused: %s", space)
+            code = "object-folder" if space.is_limited_by_disk else "object-quota"
+            message = f"no space for an image of {size:,} bytes: {space}"
+            raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)
+
+    def _warn(self) -> None:
+        """Log once when the space becomes nearly full."""
+        space = self.space()
+        if space.is_nearly_full and not self._is_warned:
+            _log.warning("space for uploads is running out: %s", space)
+        self._is_warned = space.is_nearly_full
+        self._is_refusing &= space.is_nearly_full
 
 
 def no_room(error: OSError, size: int) -> ApiProblem:
-    """Return the answer to images that the disk does not take."""
+    """Return the answer to images that the disk or the bucket does not take."""
+    if isinstance(error, StorageUnavailable):
+        return storage_unavailable(error)
     return ApiProblem(
         507,
         "object-folder",
         f"expected room for images of {size} bytes, got: {error.strerror or error}",
         expected=size,
+    )
+
+
+def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
+    """Return the answer to a request that needs the bucket during an outage."""
+    return ApiProblem(
+        503, "storage-unavailable", str(error), headers={"Retry-After": str(RETRY_AFTER_SECONDS)}
     )
 
 

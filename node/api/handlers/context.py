@@ -25,7 +25,14 @@ from ...proofs.proof_files import ProofFiles
 from ..auth.access import AdminAccess
 from ..auth.tokens import Tokens
 from ..base.events import Subscription
-from ..base.limits import CONNECTIONS_MAX, IDLE_SECONDS, OBJECT_QUOTA_BYTES, READ_BODY_SECONDS, REQUESTS_MAX
+from ..base.limits import (
+    CONNECTIONS_MAX,
+    IDLE_SECONDS,
+    OBJECT_BYTES_MAX,
+    OBJECT_QUOTA_BYTES,
+    READ_BODY_SECONDS,
+    REQUESTS_MAX,
+)
 from ..base.manifest_index import ManifestIndex
 from ..base.objects import ObjectFolder
 from ..base.port import NodePort, Registrar
@@ -81,6 +88,7 @@ class ApiConfig:
     objects: Path | None = None
     """Folder of images; without it the node holds none."""
     object_quota_bytes: int = OBJECT_QUOTA_BYTES
+    object_bytes_max: int = OBJECT_BYTES_MAX
     images: ImageFolders | None = None
     """What the node shares with its peers: images that it fetched are shown like uploaded ones."""
     links: Path | None = None

@@ -14,7 +14,7 @@ from ...protocol.relay_counts import COUNTS
 from ..base.objects import ObjectFolder
 from ..base.port import NodePort
 from ..views.blocks import JsonObject
-from ..views.network import live_status
+from ..views.network import live_status, uploads_view
 from .peer_metrics import equivocation_families, peer_families
 
 PREFIX = "facechain"
@@ -32,6 +32,12 @@ GAUGES = (
     ("uptime_seconds", "Seconds since the node started"),
 )
 """Numbers of the status that are passed on under their own names."""
+UPLOAD_GAUGES = (
+    ("bytes", "Bytes of uploaded images"),
+    ("capacity_bytes", "Bytes that uploaded images may take: the quota, or less if the disk is smaller"),
+    ("nearly_full", "1 while uploaded images take 80% of their capacity or more"),
+    ("available", "0 while the S3-compatible image store does not answer"),
+)
 SYNC_GAUGES = (
     ("behind_by", "Blocks of the best chain that can be had above the tip"),
     ("bodies_missing", "Bodies on the way to that chain that are not here"),
@@ -106,6 +112,9 @@ class _NodeCollector:
                 "Of these, images that came from peers",
                 value=float(self._objects.fetched_count),
             )
+        if uploads := uploads_view(self._objects):
+            for name, about in UPLOAD_GAUGES:
+                yield GaugeMetricFamily(f"{PREFIX}_uploads_{name}", about, value=float(uploads[name]))
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:

@@ -6,6 +6,7 @@ goes on where it stopped: with what is still missing.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -16,7 +17,7 @@ from ....consensus.base.hashing import HASH_BYTES, sha256
 from ....consensus.payloads import ImageBatch
 from ...keys.sealed_files import is_sealed
 from ...wire.object_frames import split_objects
-from ..base.limits import CLAIMS_MAX, OBJECT_BYTES_MAX, OBJECTS_PER_REQUEST_MAX
+from ..base.limits import CLAIMS_MAX, OBJECTS_PER_REQUEST_MAX
 from ..base.objects import ObjectFolder, no_room
 from ..base.parameters import read_body
 from ..base.problems import ApiProblem, bad_request, problem_of
@@ -54,36 +55,41 @@ async def post_objects(request: web.Request) -> web.Response:
         raise bad_request("body", expected="one image or more", got="nothing")
     waiting = {public: context.pooled_batches(public=public) for public in (False, True)}
     try:
-        files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=OBJECT_BYTES_MAX)
+        files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)
         async with context.keeping:
-            kept = await context.reader.view(lambda snapshot: _keep(snapshot, objects, waiting, files))
+            accepted, refusal = await context.reader.view(lambda snapshot: _accept(snapshot, waiting, files))
+            kept = await asyncio.to_thread(objects.keep_all, accepted)
     except ConsensusError as error:
         raise problem_of(error) from error
     except OSError as error:
         raise no_room(error, len(data)) from error
+    if refusal is not None:
+        raise refusal
     return web.json_response({"kept": kept, "known": len(files) - kept})
 
 
-def _keep(
+def _accept(
     snapshot: Snapshot,
-    objects: ObjectFolder,
     waiting: Mapping[bool, Sequence[bytes]],
     files: Sequence[bytes],
-) -> int:
-    """Keep images and return how many were new: plain ones of public batches, encrypted ones of private batches."""
+) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
+    """Return hash and bytes of the files before the first that is refused, and that refusal.
+
+    Plain files of public batches are accepted, and encrypted ones of private batches.
+    """
     registered: dict[bool, set[bytes]] = {
         public: {name for payload in payloads for name in ImageBatch.decode(payload).records.file_hashes()}
         for public, payloads in waiting.items()
     }
-    kept = 0
+    accepted: list[tuple[bytes, bytes]] = []
     for data in files:
         digest, public = sha256(data), not is_sealed(data)
         if digest not in registered[public]:
             registered[public].update(_registered_beside(snapshot, digest, public=public))
         if digest not in registered[public]:
-            raise not_public(digest)
-        kept += objects.keep(digest, data)
-    return kept
+            return accepted, not_public(digest)
+        accepted.append((digest, data))
+    return accepted, None
 
 
 def _registered_beside(snapshot: Snapshot, digest: bytes, *, public: bool) -> list[bytes]:

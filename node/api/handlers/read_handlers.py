@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -39,7 +40,7 @@ from ..views.checkpoints import checkpoints_view
 from ..views.equivocations import equivocations_view
 from ..views.image_json import image_json
 from ..views.images import find_places, looks_view
-from ..views.network import genesis_view, images_view, live_status, stored_status
+from ..views.network import genesis_view, images_view, live_status, stored_status, uploads_view
 from ..views.statements import statement_bytes, statement_view
 from ..views.trail import trail_view
 from ..views.upgrades import upgrades_view
@@ -59,7 +60,14 @@ async def get_status(request: web.Request) -> web.Response:
     """Answer with the node's status."""
     context = context_of(request)
     stored = await context.reader.view(stored_status)
-    return web.json_response({**live_status(context.node), **stored, "images": images_view(context.objects)})
+    return web.json_response(
+        {
+            **live_status(context.node),
+            **stored,
+            "images": images_view(context.objects),
+            "uploads": uploads_view(context.objects),
+        }
+    )
 
 
 async def get_params(request: web.Request) -> web.Response:
@@ -307,7 +315,7 @@ async def get_object(request: web.Request) -> web.Response:
     digest = path_hash(request, "hash")
     context = context_of(request)
     objects = context.objects
-    data = None if objects is None else await context.reader.run(lambda: objects.get(digest))
+    data = None if objects is None else await asyncio.to_thread(objects.get, digest)
     if data is None:
         raise ApiProblem(
             404,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Sequence
 from typing import Any, Final
@@ -13,6 +14,7 @@ from ....consensus.base.errors import ConsensusError, DecodeError
 from ....consensus.statement import Statement
 from ...keys.sealed_files import is_sealed
 from ...mempool import Submission
+from ...wire.limits import MAX_HTTP_BODY_BYTES
 from ..base.limits import CLAIMS_MAX, STATEMENTS_PER_REQUEST_MAX
 from ..base.objects import no_room
 from ..base.parameters import check_media_type, path_hash, read_body
@@ -194,7 +196,12 @@ async def put_object(request: web.Request) -> web.Response:
     """Keep an image of a registered or waiting batch: a plain one if that is public, else an encrypted one."""
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
-    data = await read_body(request, context.config.read_body_seconds)
+    objects.check_size(request.content_length or 0)
+    limit = max(
+        objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES
+    )  # aiohttp refuses a body of exactly its limit
+    seconds = context.config.read_body_seconds * limit / MAX_HTTP_BODY_BYTES
+    data = await read_body(request.clone(client_max_size=limit), seconds)
     public = not is_sealed(data)
     waiting = context.pooled_batches(public=public)
     registered = await context.reader.view(
@@ -206,7 +213,7 @@ async def put_object(request: web.Request) -> web.Response:
     if not registered:
         raise not_public(digest)
     try:
-        created = await context.reader.run(lambda: objects.put(digest, data))
+        created = await asyncio.to_thread(objects.put, digest, data)
     except ConsensusError as error:
         raise problem_of(error) from error
     except OSError as error:

@@ -86,6 +86,21 @@ def images_view(objects: ObjectFolder | None) -> JsonObject | None:
     return {"held": objects.count, "fetched": objects.fetched_count, "bytes": objects.size_bytes}
 
 
+def uploads_view(objects: ObjectFolder | None) -> JsonObject | None:
+    """Return the limits for uploads and how much of them is used; None when this node keeps no images."""
+    if objects is None:
+        return None
+    space, remote = objects.space(), objects.files.remote
+    return {
+        "bytes": space.used_bytes,
+        "quota_bytes": space.quota_bytes,
+        "capacity_bytes": space.capacity_bytes,
+        "max_file_bytes": objects.max_file_bytes,
+        "nearly_full": space.is_nearly_full,
+        "available": remote is None or remote.bucket.is_available,
+    }
+
+
 def sync_view(status: NodeStatus) -> JsonObject:
     """Return how far this node is behind the best chain that it can have."""
     return {

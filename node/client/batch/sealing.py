@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ....consensus.records import Records
     from .folder import BatchFolder
 
-SEALED_BYTES_MAX: Final = 4 << 20
+SEALED_BYTES_MAX: Final = 24 << 20
 """What a node takes of one file."""
 
 

@@ -86,6 +86,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deny = ["{HASH}"]
         wire_version = 1
         fetched_images_mib = 0
+        uploaded_images_mib = 5
+        max_image_mib = 64
+        image_store = "s3://images/node-1"
         """,
     )
     config = load_config(config_file=path)
@@ -120,6 +123,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,
         fetched_images_mib=0,
+        uploaded_images_mib=5,
+        max_image_mib=64,
+        image_store="s3://images/node-1",
     )
     changed, default = dataclasses.asdict(config), dataclasses.asdict(NodeConfig())
     assert not [key for key in SETTINGS if changed[key] == default[key]]

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from facechain.node.api.base.limits import OBJECT_BYTES_MAX
 from facechain.node.peers import hub
 from facechain.node.peers.rules.bans import OFFENCES, RULE_BROKEN, BanList
 from facechain.node.peers.rules.book import AddressBook
@@ -15,6 +14,7 @@ from facechain.node.peers.rules.entry import PeerPolicy
 from facechain.node.peers.rules.gossip import AddressAllowance, relay_targets
 from facechain.node.peers.rules.outbound import OutboundPolicy
 from facechain.node.pictures import serving
+from facechain.node.pictures import serving as image_serving
 from facechain.node.protocol.equivocation import EquivocationLimits
 from facechain.node.protocol.file_fetch import FetchLimits
 from facechain.node.protocol.presync import PresyncLimits
@@ -142,7 +142,7 @@ USED: dict[str, Callable[[], float]] = {
     "user-agent": lambda: size(Hello, "user_agent"),
     "reason": lambda: size(Disconnect, "reason"),
     "detail": lambda: size(Disconnect, "detail"),
-    "file": lambda: OBJECT_BYTES_MAX,
+    "file": lambda: image_serving.MAX_FILE_BYTES,
     "files-listed": lambda: 8 * size(HeldFiles, "held"),
     "files-asked": lambda: items((GetFiles, "files"), (Files, "files")),
     "file-chunk": lambda: size(Files, "data"),

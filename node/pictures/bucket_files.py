@@ -1,0 +1,87 @@
+"""Files in a bucket, with the local index that says which ones are there.
+
+A write counts only once the bucket has confirmed it. A deletion takes effect for readers at once, and `maintain` carries
+it out in the bucket. Calls block; make them in an executor. Threads may share the object.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from pathlib import Path
+from typing import Final
+
+from ...consensus.base.hashing import sha256
+from .bucket import Bucket, StorageUnavailable
+from .bucket_index import HEAD_BYTES, BucketIndex, FileState
+
+FILES_PER_STEP: Final = 64
+"""Files that one call of `maintain` works on."""
+
+_log = logging.getLogger(__name__)
+
+
+class BucketFiles:
+    """See the module's text. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
+
+    def __init__(self, url: str, index: Path) -> None:
+        """Nothing is opened yet."""
+        self.bucket = Bucket(url)
+        self.index = BucketIndex(index, self.bucket.url)
+        self._locks = [threading.Lock() for _ in range(256)]
+        """By the first byte of a hash: a file is not written and deleted in the bucket at the same time."""
+        self._next_page: str | None = None
+
+    def __contains__(self, digest: bytes) -> bool:
+        return self.index.state(digest) is FileState.STORED
+
+    def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
+        """Return a file's bytes, or the first of them; None if it is not there, or damaged."""
+        state = self.index.state(digest)
+        if state is not FileState.STORED and (state is FileState.DELETING or self.index.is_listed()):
+            return None
+        head = self.index.head(digest)
+        if head is not None and 0 <= size <= HEAD_BYTES:
+            return head[:size]
+        data = self.bucket.read(digest, size=size if size < 0 else max(size, HEAD_BYTES))
+        if data is None or (size < 0 and sha256(data) != digest):
+            if state is FileState.STORED and self.index.begin_delete((digest,)):
+                _log.warning("%s is missing or damaged in the image store; upload it again", digest.hex())
+            return None
+        if head is None:
+            self.index.set_head(digest, data)
+        return data if size < 0 else data[:size]
+
+    def write(self, digest: bytes, data: bytes) -> None:
+        """Store a file, unless it is there already."""
+        with self._locks[digest[0]]:
+            if digest in self:
+                return
+            if not self.bucket.is_available:
+                raise StorageUnavailable
+            self.index.begin_write(digest, data)
+            self.bucket.write(digest, data)
+            self.index.confirm_write(digest)
+
+    def maintain(self) -> bool:
+        """Do one step of listing the bucket and of finishing writes and deletions; True if there is more to do."""
+        if not self.index.is_listed():
+            files, self._next_page = self.bucket.page(self._next_page)
+            self.index.add_listed(files)
+            if self._next_page is not None:
+                return True
+            self.index.mark_listed()
+        unsettled = self.index.unsettled(FILES_PER_STEP)
+        for digest in unsettled:
+            with self._locks[digest[0]]:
+                self._settle(digest)
+        return len(unsettled) == FILES_PER_STEP
+
+    def _settle(self, digest: bytes) -> None:
+        state = self.index.state(digest)
+        if state is FileState.DELETING:
+            self.bucket.delete(digest)
+        elif state is FileState.WRITING and self.bucket.read(digest, size=1) is not None:
+            self.index.confirm_write(digest)  # only the confirmation was lost
+            return
+        self.index.forget(digest)

@@ -1,0 +1,172 @@
+"""A local SQLite list of the files in a node's bucket, so that pages, peers and the quota need no request to it.
+
+It also records writes and deletions that are under way, so that neither is forgotten in a crash or an outage. A node
+that has no index builds it by listing the bucket. Calls do file I/O; threads may share an index.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from enum import IntEnum
+from pathlib import Path
+from typing import Any, Final
+
+HEAD_BYTES: Final = 16
+"""The start of each file is kept, which shows whether it is encrypted."""
+
+_SCHEMA: Final = """
+PRAGMA journal_mode = WAL;
+CREATE TABLE IF NOT EXISTS bucket (url TEXT NOT NULL, is_listed INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS files (
+    digest BLOB PRIMARY KEY, state INTEGER NOT NULL, size INTEGER NOT NULL, added_s REAL NOT NULL, head BLOB
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS unsettled ON files (state) WHERE state != 0;
+"""
+
+
+class FileState(IntEnum):
+    """What is known about a file in the bucket."""
+
+    STORED = 0
+    WRITING = 1
+    """A write began and was not confirmed."""
+    DELETING = 2
+
+
+class BucketIndex:
+    """See the module's text. The file is opened on first use; its errors are raised as OSError."""
+
+    def __init__(self, path: Path, url: str) -> None:
+        """An index that was made for another URL starts again, empty."""
+        self._path = path
+        self._url = url
+        self._lock = threading.RLock()
+        self._connection: sqlite3.Connection | None = None
+        self._is_listed = False
+        self.count = 0
+        self.size_bytes = 0
+        self.changes = [0] * 256
+        """How many files were added since the start, by the first byte of their hash."""
+
+    def is_listed(self) -> bool:
+        """Tell whether the index is complete: the whole bucket has been listed once."""
+        with self._transaction():
+            return self._is_listed
+
+    def mark_listed(self) -> None:
+        """Record that the whole bucket has been listed."""
+        with self._transaction() as database:
+            database.execute("UPDATE bucket SET is_listed = 1")
+            self._is_listed = True
+
+    def state(self, digest: bytes) -> FileState | None:
+        """Return the state of a file; None for an unknown one."""
+        rows = self._rows("SELECT state FROM files WHERE digest = ?", digest)
+        return FileState(rows[0][0]) if rows else None
+
+    def size_of(self, digest: bytes) -> int | None:
+        """Return the size of a stored file in bytes."""
+        rows = self._rows("SELECT size FROM files WHERE digest = ? AND state = 0", digest)
+        return rows[0][0] if rows else None
+
+    def head(self, digest: bytes) -> bytes | None:
+        """Return the first bytes of a stored file, if they are known."""
+        rows = self._rows("SELECT head FROM files WHERE digest = ? AND state = 0", digest)
+        return rows[0][0] if rows else None
+
+    def set_head(self, digest: bytes, data: bytes) -> None:
+        """Record the first bytes of a file."""
+        self._rows("UPDATE files SET head = ? WHERE digest = ?", data[:HEAD_BYTES], digest)
+
+    def stored(self, first: int, *, before_s: float) -> list[bytes]:
+        """Return the stored files whose hash begins with a byte and that were added before a Unix time."""
+        query = "SELECT digest FROM files WHERE digest BETWEEN ? AND ? AND state = 0 AND added_s < ?"
+        return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
+
+    def unsettled(self, limit: int) -> list[bytes]:
+        """Return files that are being written or deleted."""
+        return [row[0] for row in self._rows("SELECT digest FROM files WHERE state != 0 LIMIT ?", limit)]
+
+    def begin_write(self, digest: bytes, data: bytes) -> None:
+        """Record that a file which is not stored is about to be written."""
+        row = (digest, FileState.WRITING, len(data), time.time(), data[:HEAD_BYTES])
+        self._rows("INSERT OR REPLACE INTO files VALUES (?, ?, ?, ?, ?)", *row)
+
+    def confirm_write(self, digest: bytes) -> None:
+        """Record that a file is in the bucket, unless it was deleted meanwhile."""
+        with self._transaction() as database:
+            for (size,) in self._rows("SELECT size FROM files WHERE digest = ? AND state = 1", digest):
+                database.execute("UPDATE files SET state = 0 WHERE digest = ?", (digest,))
+                self._count(digest, size)
+
+    def add_listed(self, files: Iterable[tuple[bytes, int]]) -> None:
+        """Record hashes and sizes from a listing. Files that are already known keep their state."""
+        with self._transaction() as database:
+            for digest, size in files:
+                row = (digest, size, time.time())
+                if database.execute("INSERT OR IGNORE INTO files VALUES (?, 0, ?, ?, NULL)", row).rowcount:
+                    self._count(digest, size)
+
+    def begin_delete(self, digests: Iterable[bytes]) -> int:
+        """Record that files are to be deleted; return how many of them were stored."""
+        with self._transaction() as database:
+            before = self.count
+            for digest in digests:
+                query = "SELECT state, size FROM files WHERE digest = ?"
+                row = database.execute(query, (digest,)).fetchone()
+                if row is not None or not self._is_listed:
+                    database.execute("INSERT OR REPLACE INTO files VALUES (?, 2, 0, 0, NULL)", (digest,))
+                if row is not None and row[0] == FileState.STORED:
+                    self.count -= 1
+                    self.size_bytes -= row[1]
+            return before - self.count
+
+    def forget(self, digest: bytes) -> None:
+        """Drop the entry of a file that is not stored."""
+        self._rows("DELETE FROM files WHERE digest = ? AND state != 0", digest)
+
+    def close(self) -> None:
+        """Close the file."""
+        with self._lock:
+            if self._connection is not None:
+                self._connection.close()
+                self._connection = None
+
+    def _count(self, digest: bytes, size: int) -> None:
+        self.count += 1
+        self.size_bytes += size
+        self.changes[digest[0]] += 1
+
+    def _rows(self, query: str, *values: object) -> list[Any]:
+        with self._transaction() as database:
+            return database.execute(query, values).fetchall()
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._lock:
+            try:
+                with self._connection or self._open() as database:
+                    yield database
+            except sqlite3.Error as error:
+                self.close()  # the totals are counted again when it is opened
+                raise OSError(
+                    f"{self._path.name}: {error}; if the file is damaged, stop the node and delete it"
+                ) from error
+
+    def _open(self) -> sqlite3.Connection:
+        self._connection = database = sqlite3.connect(self._path, check_same_thread=False)
+        database.executescript(_SCHEMA)
+        with database:
+            row = database.execute("SELECT is_listed FROM bucket WHERE url = ?", (self._url,)).fetchone()
+            if row is None:
+                database.execute("DELETE FROM files")
+                database.execute("DELETE FROM bucket")
+                database.execute("INSERT INTO bucket VALUES (?, 0)", (self._url,))
+        self._is_listed = bool(row and row[0])
+        totals = database.execute("SELECT count(*), total(size) FROM files WHERE state = 0").fetchone()
+        self.count, self.size_bytes = totals[0], int(totals[1])
+        return database
