@@ -112,6 +112,10 @@ class RoleEntry:
         )
 
 
+_role_entry = lru_cache(maxsize=256)(RoleEntry.decode)
+"""Every block and every statement asks for the same few entries."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProposalEntry:
     """A role proposal and who approved it."""
@@ -216,7 +220,7 @@ class StateView:
     """Typed read access to a state."""
 
     def __init__(self, reader: StateReader) -> None:
-        """Look at ``reader``; nothing is cached."""
+        """Look at ``reader``, which is read at every question."""
         self._reader = reader
 
     @property
@@ -227,7 +231,7 @@ class StateView:
     def role(self, role: Role, key: bytes) -> RoleEntry:
         """Return what is known of (role, key); without intervals when never granted."""
         value = self._reader.get(Bucket.ROLES, role_key(role, key))
-        return RoleEntry(intervals=()) if value is None else RoleEntry.decode(value)
+        return RoleEntry(intervals=()) if value is None else _role_entry(value)
 
     def roles_at(self, key: bytes, height: int) -> frozenset[Role]:
         """Return the roles that give ``key`` authority for block ``height``."""

@@ -8,6 +8,7 @@ Source: Bitcoin's compact form (`arith_uint256::SetCompact`), restricted to one 
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import Final
 
 from .base.errors import DecodeError, RuleViolation
@@ -22,6 +23,7 @@ _MANTISSA_SIGN: Final = 0x00800000
 _MANTISSA_BITS: Final = 24
 
 
+@lru_cache(maxsize=64)  # each header's bits are expanded several times
 def bits_to_target(bits: int, *, pow_limit: int = MAX_TARGET) -> int:
     """Return the target of compact `bits` = exponent u8 ‖ mantissa 23 bit: mantissa · 256^(exponent - 3).
 
