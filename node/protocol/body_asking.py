@@ -4,31 +4,44 @@ Owns the questions and their times: the bodies of each peer's best chain are dow
 with more work than the tip, and at least the operator's minimum, are downloaded, each from peers that showed its
 headers and may have the body: a chain whose bodies nobody delivers keeps no other chain waiting. What comes of a
 question is `body_sync`'s.
+
+Nobody is asked for a body that its header shows to be empty: such a block is handed out when its turn comes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from itertools import tee
+from typing import Final
 
-from ...consensus.block import SealedHeader
+from ...consensus.block import EMPTY_BODY, Block, SealedHeader
 from ...consensus.chain import HeaderNode
 from ..wire.limits import MAX_INVENTORY
 from ..wire.messages import GetBody, GetLeaves, GetStatements
-from .actions import Action, PeerId, Send
+from .actions import Action, BlockReady, PeerId, Send
 from .assembly import BodyAssembly
 from .body_budget import BodyBudget
-from .download import Download, Downloads
+from .download import Download, Downloads, ReadyBlock
 from .paths import ChainPath, ChainPaths
+from .relay_counts import RelayCounts
 from .sync_peer import Ask, ChainPort, SyncLimits, SyncPeer
 from .window_stall import WindowStall
+
+EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
 
 
 class BodyAsking:
     """Asks peers for bodies, as far as the window and their limits allow."""
 
-    def __init__(self, chain: ChainPort, peers: Mapping[PeerId, SyncPeer], limits: SyncLimits) -> None:
+    def __init__(
+        self,
+        chain: ChainPort,
+        peers: Mapping[PeerId, SyncPeer],
+        limits: SyncLimits,
+        counts: RelayCounts | None = None,
+    ) -> None:
         """Nothing is under way."""
+        self._counts = counts or RelayCounts()
         self._chain = chain
         self._limits = limits
         self._peers = peers
@@ -58,6 +71,11 @@ class BodyAsking:
             sealed = None if node is None else self._chain.sealed_header(node.hash)
             if sealed is None:
                 continue
+            if sealed.header.body_root == EMPTY_BODY_ROOT and sealed.hash not in self.downloads:
+                download = self.downloads[sealed.hash] = Download(assembly=None)
+                actions.append(self._hand_out(download, Block(sealed, EMPTY_BODY), peer, now))
+                able.append((stalls, owed, peer, nodes))
+                continue
             download = self.downloads.begun(sealed)
             if download.assembly is None or not self._budget.has_room(download.assembly):
                 break
@@ -66,6 +84,14 @@ class BodyAsking:
             if owed + 1 < room:
                 able.append((stalls, owed + 1, peer, nodes))
         return actions
+
+    def _hand_out(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
+        """Note that a whole block leaves to be connected."""
+        deadline = now + self._limits.body_timeout_max
+        download.ready = ReadyBlock(deadline=deadline, size_bytes=download.size_bytes, peer=peer)
+        download.assembly = download.owner = None
+        self._counts.blocks += 1
+        return BlockReady(block, peer)
 
     def _free(self, path: ChainPath) -> Iterator[HeaderNode]:
         """Yield what is missing on a way and was not asked for."""

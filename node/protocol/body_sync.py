@@ -12,10 +12,10 @@ from ...consensus.block import SealedHeader
 from ...consensus.chain import HeaderNode
 from ...consensus.statement import Statement
 from ..wire.messages import AnnounceBlock, BodyChunk, Leaves, Missing, NotFound
-from .actions import Action, BlockReady, PeerId, Punish
+from .actions import Action, PeerId, Punish
 from .assembly import BodyAssembly, StatementByLeaf
 from .body_asking import BodyAsking
-from .download import Download, ReadyBlock
+from .download import Download
 from .relay_counts import RelayCounts, leaves_bytes
 from .sync_peer import Ask, ChainPort, SyncLimits, SyncPeer, blame
 
@@ -32,9 +32,8 @@ class BodySync(BodyAsking):
         counts: RelayCounts,
     ) -> None:
         """``source`` finds statements that are here already, by leaf."""
-        super().__init__(chain, peers, limits)
+        super().__init__(chain, peers, limits, counts)
         self._source = source
-        self._counts = counts
         self.assemblies, self.asked = self.downloads.assemblies, self.downloads.owners
 
     # Announced blocks.
@@ -211,20 +210,22 @@ class BodySync(BodyAsking):
         block = None if assembly is None else assembly.block()
         if assembly is None or block is None:
             return []
-        deadline = now + self._limits.body_timeout_max
-        download.ready = ReadyBlock(deadline=deadline, size_bytes=assembly.byte_count, peer=peer)
-        download.assembly = download.owner = None
         self._window.on_body()
-        self._counts.blocks += 1
         self._counts.statements_reused += assembly.reused
-        return [BlockReady(block, peer)]
+        return [self._hand_out(download, block, peer, now)]
 
     # The chain's moves.
 
     def on_refused(self, block_hash: bytes) -> None:
-        """A finished block was not taken: when that was not the header's fault, its body is asked for again."""
-        if block_hash in self.downloads.ready:
-            del self.downloads[block_hash]
+        """A finished block was not taken: when that was not the header's fault, its body is asked for again.
+
+        That holds for an empty one too, which would else be handed out and refused without end.
+        """
+        if block_hash not in self.downloads.ready:
+            return
+        del self.downloads[block_hash]
+        if not self.is_settled(block_hash) and (sealed := self._chain.sealed_header(block_hash)):
+            self.downloads[block_hash] = self.downloads.begun(sealed)
 
     def is_settled(self, block_hash: bytes) -> bool:
         """Tell whether a block is here, refused, or not known any more."""

@@ -42,7 +42,7 @@ class Scene:
             parent=self.builder.genesis_block,
             time_ms=self.stale.header.time_ms + 1,
         )
-        self.honest = [first, *self.builder.mine_many(HEIGHT - 1, parent=first)]
+        self.honest = [first, *self.builder.mine_notes(HEIGHT - 1, parent=first)]
         self.net = Gossip(self.builder.genesis, 4, seed=seed)
         self.net.give(HONEST, *self.honest)
 
@@ -52,7 +52,7 @@ class Scene:
 
     def show(self, fork: Block, *, withheld: str) -> list[Block]:
         """Let the stranger mine on top of `fork`; `withheld`: "none", "own" or "all" of the bodies."""
-        branch = strangers_line(self.builder, fork, HEIGHT + LEAD)
+        branch = strangers_line(self.builder, fork, HEIGHT + LEAD, body=self.stale.body)
         below = line_to(self.builder, fork)
         shown = ShownChain(self.builder.genesis, self.builder.genesis_block.sealed, [*below, *branch])
         shown.withhold({"none": [], "own": branch, "all": [*below, *branch]}[withheld])

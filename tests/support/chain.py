@@ -18,7 +18,7 @@ from facechain.consensus.block import Block, Body, Header, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Kind, Role, StageType
 from facechain.consensus.params import Genesis, Grant, Params
-from facechain.consensus.payloads import PAYLOADS, AnyPayload, ImageBatch, Stage
+from facechain.consensus.payloads import PAYLOADS, AnyPayload, Cancel, ImageBatch, Stage
 from facechain.consensus.record_runs import Run, run_root, sorted_hashes
 from facechain.consensus.records import Record, Records
 from facechain.consensus.state import StateView
@@ -403,6 +403,16 @@ class ChainBuilder:
         blocks: list[Block] = []
         for _ in range(count):
             blocks.append(self.mine(parent=blocks[-1] if blocks else parent))
+        return blocks
+
+    def mine_notes(self, count: int, *, parent: Block | None = None) -> list[Block]:
+        """Mine `count` blocks of one statement each, whose bodies have to be downloaded."""
+        blocks: list[Block] = []
+        for number in range(count):
+            below = blocks[-1] if blocks else parent
+            sequence = self.view(below).next_sequence(SUBMITTER.public)
+            note = self.statement(SUBMITTER, Cancel(note=f"block {number}"), sequence=sequence)
+            blocks.append(self.mine([note], parent=below))
         return blocks
 
     def undo(self, block: Block) -> DictState:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from facechain.consensus.base.signing import LedgerKey
-from facechain.consensus.block import Block, Body, Header, SealedHeader, seal_header
+from facechain.consensus.block import EMPTY_BODY, Block, Body, Header, SealedHeader, seal_header
 from facechain.consensus.chain import BlockTree, HeaderNode
 from facechain.consensus.kinds import Role
 from facechain.consensus.params import Genesis
@@ -35,12 +35,12 @@ def forged_state(builder: ChainBuilder, fork: Block, key: LedgerKey) -> DictStat
 
 
 def strangers_line(
-    builder: ChainBuilder, fork: Block, length: int, *, key: LedgerKey = STRANGER
+    builder: ChainBuilder, fork: Block, length: int, *, key: LedgerKey = STRANGER, body: Body = EMPTY_BODY
 ) -> list[Block]:
     """Mine `length` blocks on top of `fork`, every one right but for the key that seals it.
 
     They commit to a forged state in which the key is a producer, so that only the first of them can be told
-    from a true one by who reads states without bodies.
+    from a true one by who reads states without bodies. All have the same `body`; an empty one cannot be kept back.
     """
     tree = BlockTree(builder.genesis_block.sealed, builder.params)
     for block in line_to(builder, fork):
@@ -54,14 +54,14 @@ def strangers_line(
             version=1,
             height=context.height,
             previous=context.parent_hash,
-            body_root=Body(()).root(),
+            body_root=body.root(),
             state_root=root,
             time_ms=context.parent_time_ms + builder.params.spacing_ms + 1,
             bits=context.bits,
             producer=key.public,
             nonce=0,
         )
-        made.append(Block(seal_header(key, builder.network_id, solve(header)), Body(())))
+        made.append(Block(seal_header(key, builder.network_id, solve(header)), body))
         parent = tree.add_header(made[-1].sealed)
     return made
 

@@ -207,9 +207,6 @@ async def test_an_invalid_block_of_a_peers_own_chain_bans_it(
     async with peer_of(node, genesis) as peer:
         await receive(peer, GetHeaders)
         await peer.send(Headers(sealed_headers=(bad.sealed.encode(),)))
-        await receive(peer, GetBody)
-        chunk = BodyChunk(block_hash=bad.hash, leaves=(), byte_count=0, start=0, statements=())
-        await peer.send(chunk)
         await gone(peer)
     (ban,) = node.node.peering.bans.active(clock_ms()).values()
     assert "bad-state-root" in ban.reason

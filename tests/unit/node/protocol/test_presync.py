@@ -349,7 +349,7 @@ def test_a_peer_is_asked_for_headers_only_so_far_ahead_of_bodies(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(header_sync, "MAX_HEADERS", MESSAGE)
-    blocks = builder.mine_many(100)
+    blocks = builder.mine_notes(100)
     net = Gossip(builder.genesis, 2, limits=SyncLimits(headers_ahead=2 * MESSAGE))
     net.give(0, *blocks)
     served = net.nodes[0].sync.on_get_body

@@ -88,7 +88,7 @@ def test_slow_peers_beside_a_prompt_one_are_kept_and_hold_nobody_up(
 
 def test_a_peer_that_brings_no_body_is_dropped_and_holds_nobody_up(builder: ChainBuilder) -> None:
     limits = SyncLimits(window_blocks=12)
-    node = CatchUp(builder.genesis, busy(builder, 1_000, 0), [PROMPT, PROMPT], limits=limits)
+    node = CatchUp(builder.genesis, busy(builder, 1_000, 1), [PROMPT, PROMPT], limits=limits)
     node.peers[1].is_answered = lambda question: not isinstance(question, GetBody)
     node.run(ALL_DAY)
     assert node.is_done

@@ -19,16 +19,9 @@ def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis())
 
 
-def mine_with_statements(builder: ChainBuilder, count: int) -> list[Block]:
-    return [
-        builder.mine([builder.statement(SUBMITTER, Cancel(note=f"block {number}"))])
-        for number in range(count)
-    ]
-
-
 @pytest.mark.parametrize("seed", range(5))
 def test_catches_up_headers_first_from_several_peers(builder: ChainBuilder, seed: int) -> None:
-    blocks = mine_with_statements(builder, 60)
+    blocks = builder.mine_notes(60)
     net = Gossip(builder.genesis, 4, seed=seed)
     for number in (0, 1, 2):
         net.give(number, *blocks)
@@ -40,6 +33,19 @@ def test_catches_up_headers_first_from_several_peers(builder: ChainBuilder, seed
     asked = {peer for peer, message in late.sent if isinstance(message, wire.GetBody)}
     assert asked == {0, 1, 2}
     assert not any(node.punished or node.dropped for node in net.nodes)
+
+
+def test_only_bodies_with_statements_are_asked_for(builder: ChainBuilder) -> None:
+    blocks = [*builder.mine_many(20), *builder.mine_notes(2), *builder.mine_many(20), *builder.mine_notes(1)]
+    net = Gossip(builder.genesis, 2, limits=SyncLimits(window_blocks=8))
+    net.give(0, *blocks)
+    net.connect(1, 0)
+    net.run()
+    late = net.nodes[1]
+    assert late.tip == blocks[-1].hash
+    asked = [message.block_hash for _, message in late.sent if isinstance(message, wire.GetBody)]
+    assert asked == [block.hash for block in blocks if block.body.statements]
+    assert late.sync.counts.blocks == len(blocks)
 
 
 def test_a_long_chain_takes_several_header_messages(
@@ -119,7 +125,7 @@ def test_two_halves_of_a_network_converge_on_most_work_after_they_meet(builder: 
 
 
 def test_a_silent_peer_is_dropped_and_another_is_asked(builder: ChainBuilder) -> None:
-    blocks = builder.mine_many(12)
+    blocks = builder.mine_notes(12)
     net = Gossip(builder.genesis, 3, limits=SyncLimits(body_timeout=5.0, stalls_until_drop=1))
     net.give(0, *blocks)
     net.give(1, *blocks)
@@ -135,7 +141,7 @@ def test_a_silent_peer_is_dropped_and_another_is_asked(builder: ChainBuilder) ->
 
 
 def test_a_peer_without_a_body_says_so_and_another_is_asked(builder: ChainBuilder) -> None:
-    blocks = builder.mine_many(3)
+    blocks = builder.mine_notes(3)
     net = Gossip(builder.genesis, 3)
     net.give(0, *blocks)
     net.give(1, *blocks)

@@ -105,7 +105,7 @@ def test_headers_that_did_not_come_are_asked_for_again(builder: ChainBuilder) ->
 
 def test_the_only_peer_is_not_dropped_at_its_first_delay(builder: ChainBuilder) -> None:
     sync = make_sync(builder, SyncLimits(body_timeout=5.0, stalls_until_drop=3))
-    show(sync, 1, [builder.mine()])
+    show(sync, 1, builder.mine_notes(1))
     assert not [action for action in sync.on_tick(5.0) if isinstance(action, DropPeer)]
 
 
@@ -117,7 +117,7 @@ def test_a_height_that_is_only_claimed_does_not_count(builder: ChainBuilder) -> 
 
 
 def test_chains_below_the_minimum_of_work_are_not_downloaded(builder: ChainBuilder) -> None:
-    blocks = builder.mine_many(4)
+    blocks = builder.mine_notes(4)
     enough = builder.node(blocks[3]).chainwork
     sync = make_sync(builder, SyncLimits(minimum_chainwork=enough))
     assert not sent(show(sync, 1, blocks[:3]), wire.GetBody)
@@ -128,10 +128,35 @@ def test_chains_below_the_minimum_of_work_are_not_downloaded(builder: ChainBuild
 # Bodies.
 
 
+def ready(actions: list[Action]) -> list[Block]:
+    return [action.block for action in actions if isinstance(action, BlockReady)]
+
+
+def test_empty_blocks_are_handed_out_a_window_at_a_time_and_not_below_the_minimum_of_work(
+    builder: ChainBuilder,
+) -> None:
+    blocks = builder.mine_many(6)
+    limits = SyncLimits(window_blocks=4, minimum_chainwork=builder.node(blocks[-1]).chainwork)
+    sync = make_sync(builder, limits)
+    assert not ready(show(sync, 1, blocks[:-1]))
+    assert ready(show(sync, 1, blocks[-1:])) == blocks[:4]
+    assert not ready(sync.on_tick(1.0))
+
+
+def test_an_empty_block_that_was_refused_is_not_handed_out_again_unasked(builder: ChainBuilder) -> None:
+    block = builder.mine()
+    sync = make_sync(builder)
+    assert ready(show(sync, 1, [block])) == [block]
+    actions = [*sync.on_refused(block.hash, 1.0), *sync.on_tip_changed(1.0), *sync.on_tick(2.0)]
+    assert not ready(actions)
+    assert len(sent(actions, wire.GetBody)) == 1
+    assert ready(sync.on_body_chunk(1, chunk(block, 0, 0, leaves=True), 3.0)) == [block]
+
+
 def test_a_heavier_chain_without_bodies_keeps_no_other_chain_waiting(builder: ChainBuilder) -> None:
-    honest = builder.mine_many(3)
+    honest = builder.mine_notes(3)
     fake = [builder.mine(parent=builder.genesis_block, time_ms=builder.genesis.time_ms + 11_000)]
-    fake += builder.mine_many(5, parent=fake[0])
+    fake += builder.mine_notes(5, parent=fake[0])
     sync = make_sync(builder, peers=2)
     show(sync, 1, fake)
     asked = sent(show(sync, 2, honest), wire.GetBody)
@@ -144,7 +169,7 @@ def test_a_heavier_chain_without_bodies_keeps_no_other_chain_waiting(builder: Ch
 def test_a_body_that_was_not_there_is_asked_for_again_when_the_peer_has_more_work(
     builder: ChainBuilder,
 ) -> None:
-    blocks = builder.mine_many(2)
+    blocks = builder.mine_notes(2)
     sync = make_sync(builder)
     show(sync, 1, blocks[:1])
     missing = wire.NotFound(missing=wire.Missing.BODY, hashes=(blocks[0].hash,))
@@ -156,7 +181,7 @@ def test_a_body_that_was_not_there_is_asked_for_again_when_the_peer_has_more_wor
 
 
 def test_what_a_peer_says_it_lacks_unasked_is_not_remembered(builder: ChainBuilder) -> None:
-    blocks = builder.mine_many(1)
+    blocks = builder.mine_notes(1)
     sync = make_sync(builder, peers=2)
     hashes = tuple(number.to_bytes(32, "big") for number in range(100))
     sync.on_not_found(1, wire.NotFound(missing=wire.Missing.BODY, hashes=(*hashes, blocks[0].hash)), 0.0)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from facechain.consensus.block import Block
-from facechain.consensus.payloads import Cancel
 from facechain.node.chain.state import ChainState
 from facechain.node.maintenance.prune import prune_store
 from facechain.node.protocol import header_sync
@@ -13,7 +12,7 @@ from facechain.node.protocol.sync import Synchronizer, SyncLimits
 from facechain.node.protocol.sync_progress import BlockRate
 from facechain.node.store.memory import MemoryStore
 from facechain.node.wire import messages as wire
-from support.chain import SUBMITTER, ChainBuilder, make_genesis
+from support.chain import ChainBuilder, make_genesis
 from support.gossip import FAR_FUTURE_MS, Gossip, SimulatedNode
 from support.strangers import strangers_line
 
@@ -21,13 +20,6 @@ from support.strangers import strangers_line
 @pytest.fixture
 def builder() -> ChainBuilder:
     return ChainBuilder(make_genesis())
-
-
-def busy(builder: ChainBuilder, count: int) -> list[Block]:
-    return [
-        builder.mine([builder.statement(SUBMITTER, Cancel(note=f"block {number}"))])
-        for number in range(count)
-    ]
 
 
 def make_sync(builder: ChainBuilder, blocks: list[Block], peers: int = 1) -> Synchronizer:
@@ -45,7 +37,7 @@ def show(sync: Synchronizer, peer: int, blocks: list[Block]) -> None:
 
 
 def test_what_is_missing_is_counted_in_bodies(builder: ChainBuilder) -> None:
-    blocks = busy(builder, 10)
+    blocks = builder.mine_notes(10)
     sync = make_sync(builder, blocks[:4])
     assert (sync.behind().height, sync.behind().progress) == (4, 1.0)
     show(sync, 1, blocks[4:])
@@ -62,7 +54,7 @@ def test_a_claim_a_withheld_chain_and_a_flood_are_not_believed(
     builder: ChainBuilder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(header_sync, "MAX_HEADERS", 5)
-    blocks = busy(builder, 10)
+    blocks = builder.mine_notes(10)
     sync = make_sync(builder, blocks[:6], peers=3)
     claim = wire.Status(tip_hash=bytes(32), height=10**9, chainwork=b"\xff" * 32, pruned_below=0)
     sync.on_status(1, claim, 0.0)
@@ -79,16 +71,17 @@ def test_a_claim_a_withheld_chain_and_a_flood_are_not_believed(
 
 
 def test_a_stranger_s_chain_does_not_count(builder: ChainBuilder) -> None:
-    blocks = busy(builder, 4)
+    blocks = builder.mine_notes(4)
     sync = make_sync(builder, blocks)
     show(sync, 1, strangers_line(builder, blocks[2], 30))
     assert (sync.best_known_height(), sync.is_behind(), sync.behind().progress) == (4, False, 1.0)
 
 
 def test_a_longer_chain_that_nobody_delivers_steps_back_behind_one_that_comes(builder: ChainBuilder) -> None:
-    honest = busy(builder, 8)
-    withheld = [builder.mine(parent=builder.genesis_block, time_ms=builder.genesis.time_ms + 11_000)]
-    withheld += builder.mine_many(20, parent=withheld[0])
+    honest = builder.mine_notes(8)
+    first = honest[0].body.statements
+    withheld = [builder.mine(first, parent=builder.genesis_block, time_ms=builder.genesis.time_ms + 11_000)]
+    withheld += builder.mine_notes(20, parent=withheld[0])
     sync = make_sync(builder, [], peers=2)
     show(sync, 1, withheld)
     show(sync, 2, honest)
@@ -138,7 +131,7 @@ def pruned(net: Gossip, number: int, blocks: list[Block], keep: int) -> Simulate
 
 
 def test_a_pruned_node_says_so_and_is_asked_only_for_what_it_has(builder: ChainBuilder) -> None:
-    blocks = busy(builder, 40)
+    blocks = builder.mine_notes(40)
     net = Gossip(builder.genesis, 3)
     old = pruned(net, 0, blocks, 10)
     net.give(1, *blocks)
@@ -164,7 +157,7 @@ def test_a_pruned_node_says_so_and_is_asked_only_for_what_it_has(builder: ChainB
 
 
 def test_a_node_that_is_a_little_behind_catches_up_from_a_pruned_one(builder: ChainBuilder) -> None:
-    blocks = busy(builder, 20)
+    blocks = builder.mine_notes(20)
     net = Gossip(builder.genesis, 2)
     old = pruned(net, 0, blocks, 5)
     net.give(1, *blocks[:15])
