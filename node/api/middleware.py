@@ -26,9 +26,10 @@ from .base.limits import RETRY_AFTER_SECONDS
 from .base.objects import storage_unavailable
 from .base.parameters import check_query_names
 from .base.problems import ApiProblem, problem_of
+from .base.route import Access
 from .handlers.context import SECURITY_HEADERS, ApiContext, context_of
 from .handlers.sharing import share
-from .routes import ROUTES, Access
+from .routes import ROUTES
 
 _log = logging.getLogger(__name__)
 

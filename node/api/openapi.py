@@ -9,7 +9,8 @@ from typing import Any, Final
 from ...consensus.kinds import Role
 from .answers import ANSWERS, COMPONENTS
 from .base.problems import PROBLEM_MEDIA_TYPE
-from .routes import JSON, ROUTES, Access, Query, Route
+from .base.route import Access, Query, Route
+from .routes import JSON, ROUTES
 
 OPENAPI_VERSION: Final = "3.1.0"
 PATH: Final = "/openapi.json"

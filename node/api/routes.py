@@ -6,12 +6,7 @@ Owns paths, access and descriptions. A route that is not here is neither served 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
-from enum import StrEnum
 from typing import Final
-
-from aiohttp import web
 
 from ..wire.limits import BAN_SECONDS
 from .base.limits import (
@@ -23,6 +18,7 @@ from .base.limits import (
     LOOKS_FOUND_MAX,
     STAGES_PER_PAGE_MAX,
 )
+from .base.route import Access, Handler, Query, Route
 from .handlers import image_handlers as images
 from .handlers import object_handlers as many
 from .handlers import peer_handlers as peers
@@ -35,64 +31,6 @@ from .handlers.binding_values import ALGORITHMS
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .views.registry import STEPS
-
-Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
-
-
-class Access(StrEnum):
-    """Who may call a route."""
-
-    OPEN = "open"
-    """Anybody, always."""
-    READ = "read"
-    """Anybody, unless the operator asked for the token on reads."""
-    WRITE = "write"
-    """Only with the token."""
-    ADMIN = "admin"
-    """Only with the admin token, and from this machine or where the operator allows it."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Query:
-    """One parameter of a query string."""
-
-    name: str
-    about: str
-    minimum: int = 0
-    maximum: int | None = None
-    """Given for numbers; a parameter without it is text."""
-    pattern: str | None = None
-    """Of a text."""
-    required: bool = False
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Route:
-    """One row of the table."""
-
-    method: str
-    path: str
-    """With `{name}` for what varies, as both aiohttp and OpenAPI have it."""
-    handler: Handler
-    summary: str
-    access: Access = Access.READ
-    query: tuple[Query, ...] = ()
-    answers: tuple[str, ...] = ("application/json",)
-    """Media types of a good answer."""
-    takes: tuple[str, ...] = ()
-    """Media types of the request's body."""
-    fields: Mapping[str, Mapping[str, object]] | None = None
-    """Schemas of the members of a JSON body. Those with a default may be left out."""
-    statuses: tuple[int, ...] = (200,)
-    """Good answers."""
-    errors: tuple[int, ...] = ()
-    """Errors beyond those that every route has."""
-
-    @property
-    def operation_id(self) -> str:
-        """The handler's name, which is unique."""
-        return str(self.handler.__name__)
-
 
 MATCHES: Final = Query(name="maxResults", about="how many", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
