@@ -64,6 +64,10 @@ class MarkError(ExplainedError):
     """A picture cannot be marked, or what it says of itself cannot be read."""
 
 
+class SigningError(MarkError):
+    """The signing command or the time stamp authority failed, or the library refused to sign."""
+
+
 class CertificateError(MarkError):
     """A certificate, or its key, cannot sign marks."""
 

@@ -27,14 +27,18 @@ BORDER_TOLERANCE: Final = 16
 BORDERS_MAX: Final = 16
 
 
-def describe_binding(pixels: Pixels, file: bytes | None) -> dict[str, Any]:
+def describe_binding(pixels: Pixels, file: bytes | None, *, is_plain: bool = False) -> dict[str, Any]:
     """Return the content of the assertion, but for its algorithm.
 
     `file`: the bytes into which the manifest will be put. Without them, the binding has the Image-Code alone.
+    `is_plain`: the file is opaque RGB without an orientation, so it displays `pixels` and need not be decoded again.
     """
     from ... import __version__
 
-    value = fingerprint(pixels) if file is None else soft_binding(file)
+    if file is None:
+        value = fingerprint(pixels)
+    else:
+        value = _joined(fingerprint(pixels), file) if is_plain else soft_binding(file)
     return {
         # C2PA's library takes JSON, which has no bytes. IEP-0020 allows a list of numbers for this reason.
         "blocks": [{"scope": {}, "value": list(value)}],
@@ -47,14 +51,18 @@ def describe_binding(pixels: Pixels, file: bytes | None) -> dict[str, Any]:
 
 def soft_binding(file: bytes) -> bytes:
     """Return the Image-Code of a file unless it is featureless, then its Data-Code and its Instance-Code."""
+    with open_picture(file) as image:
+        return _joined(_image_code(_as_displayed(image)), file)
+
+
+def _joined(image_code: bytes, file: bytes) -> bytes:
     import iscc_lib
 
-    with open_picture(file) as image:
-        units = (
-            _image_code(_as_displayed(image)),
-            _unit(iscc_lib.gen_data_code_v0(file, FINGERPRINT_BITS)["iscc"]),
-            _unit(iscc_lib.gen_instance_code_v0(file, FINGERPRINT_BITS)["iscc"]),
-        )
+    units = (
+        image_code,
+        _unit(iscc_lib.gen_data_code_v0(file, FINGERPRINT_BITS)["iscc"]),
+        _unit(iscc_lib.gen_instance_code_v0(file, FINGERPRINT_BITS)["iscc"]),
+    )
     return b"".join(unit for unit in units if not is_featureless(unit))
 
 

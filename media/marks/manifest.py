@@ -28,6 +28,8 @@ SPEC_VERSION: Final = "2.4.0"
 """Of the C2PA specification that these manifests follow."""
 EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
+LOOK: Final = "look"
+"""What a registration calls the perceptual hash."""
 WATERMARK: Final = "watermark"
 TRUSTMARKED: Final = "trustmark"
 """What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
@@ -71,7 +73,7 @@ def describe_registration(
         "author": origin.author,
         GENERATOR: (model and model.weights) or origin.generator,
         "pixel_hash": pixel_hash(pixels),
-        "look": None if origin.has_replaced_faces else perceptual_hash(pixels),
+        LOOK: None if origin.has_replaced_faces else perceptual_hash(pixels),
         **hidden,
         UNMARKED: sha256(data),
     }
@@ -89,10 +91,12 @@ def define_manifest(
     has_earlier: bool,
     file: bytes | None = None,
     source: str = TRAINED,
+    is_plain: bool = False,
 ) -> dict[str, Any]:
     """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`.
 
     `file`: the bytes into which the manifest will be put. `source`: the address of its Digital Source Type.
+    `is_plain`: see `describe_binding`.
     """
     from ... import __version__
 
@@ -110,11 +114,12 @@ def define_manifest(
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:
         actions.append({"action": "c2pa.watermarked.bound"})
+    fingerprint = describe_binding(pixels, file, is_plain=is_plain)
     assertions = [
         ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
         (REGISTRATION, registration),
         *(() if model is None else [(DISCLOSURE, model.disclosure())]),
-        *(("c2pa.soft-binding", binding) for binding in _bindings(pixels, file, registration)),
+        *(("c2pa.soft-binding", binding) for binding in _bindings(fingerprint, registration)),
     ]
     return {
         "claim_generator_info": [{"name": "facechain", "version": __version__, "specVersion": SPEC_VERSION}],
@@ -130,12 +135,10 @@ def model_in(registration: Mapping[str, str]) -> Model | None:
     return Model(name=registration[MODEL], version=registration.get(MODEL_VERSION), weights=weights)
 
 
-def _bindings(
-    pixels: Pixels, file: bytes | None, registration: Mapping[str, str]
-) -> Iterator[dict[str, Any]]:
+def _bindings(fingerprint: dict[str, Any], registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Yield the soft bindings. The value of a TrustMark is text, as Adobe's tools write and read it."""
     if CONTENT not in registration:
-        yield {"alg": FINGERPRINT, **describe_binding(pixels, file)}
+        yield {"alg": FINGERPRINT, **fingerprint}
     if TRUSTMARKED in registration:
         value = binding_of(bytes.fromhex(registration[TRUSTMARKED]))
         yield {"alg": TRUSTMARK, "blocks": [{"scope": {}, "value": value}]}

@@ -10,17 +10,21 @@ import copy
 import io
 import json
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, Self
+
+from PIL.Image import Image
 
 from ..errors import MarkError
 from ..files.formats import AVIF, GIF, JPEG, PNG, TIFF, WEBP, Format, describe_bytes, format_of
 from ..metadata.multi_picture import realign, with_index_of
 from ..pixels.image import Pixels, decode_image
+from ..pixels.perceptual import perceptual_hash
 from ..reencoding.written import Written
 from ..watermark.reading import read_in_file
-from .manifest import EARLIER, SEED, UNMARKED, Origin, define_manifest, describe_registration
+from .manifest import EARLIER, LOOK, SEED, UNMARKED, Origin, define_manifest, describe_registration
 from .manifest_store import ACTIONS, REGISTRATION, maps_in
 from .model import Model
+from .new_file import Encoding, write_new_file
 from .prompts import PromptRemoval
 from .signing import Signer
 from .source_field import SourceType, choose_source, with_source
@@ -42,6 +46,23 @@ class MarkOptions:
     source_type: SourceType | None = None
     """None: generated, unless the file is more exact. `COMPOSITE` also admits a photograph."""
     remove_prompts: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MarkedFile:
+    """A marked file, with what its registration needs."""
+
+    data: bytes
+    notes: tuple[str, ...]
+    pixels: Pixels
+    look: bytes
+    """The perceptual hash."""
+
+    @classmethod
+    def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
+        """Take the perceptual hash from the manifest's registration, if that has it."""
+        look = bytes.fromhex(registration[LOOK]) if LOOK in registration else perceptual_hash(pixels)
+        return cls(data=data, notes=notes, pixels=pixels, look=look)
 
 
 class Marker:
@@ -70,18 +91,22 @@ class Marker:
             MarkError: no file of this format can be marked, or it says that it was made otherwise.
             ImageRejected: the image could not be registered.
         """
+        marked = self.mark_file(data, watermark, seed=seed)
+        return Written(data=marked.data, notes=marked.notes)
+
+    def mark_file(
+        self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None
+    ) -> MarkedFile:
+        """Return what `mark` does, with its pixels."""
         found = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
         source = choose_source(data, self._options.source_type)
         present = read_in_file(data, pixels, self._watermarks.read)
         earlier = read_store(data, self._context)
-        registration = self._describe(data, pixels, watermark or present)
-        if (
-            earlier
-            and self._is_own(earlier, registration, is_marked=True)
-            and self._obeys(data, earlier, source)
-        ):
-            return Written(data=data)
+        if earlier:
+            registration = self._describe(data, pixels, watermark or present)
+            if self._is_own(earlier, registration, is_marked=True) and self._obeys(data, earlier, source):
+                return MarkedFile.of(data, (), pixels, registration)
         removal = PromptRemoval(data) if self._options.remove_prompts else None
         written = Written(data=data) if removal is None else removal.remove()
         if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
@@ -100,14 +125,37 @@ class Marker:
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
             removal.check_gone(marked)
-        return Written(data=marked, notes=written.notes)
+        return MarkedFile.of(marked, written.notes, pixels, registration)
+
+    def mark_image(
+        self, image: Image, encoding: Encoding, watermark: bytes | None = None, *, seed: bytes | None = None
+    ) -> MarkedFile:
+        """Return a new file of an image that `plain_image` made. The other arguments and the errors are those of `mark`.
+
+        An opaque image is encoded only once, after its watermark was set.
+        """
+        if image.mode != "RGB" or self._watermarks is not OWN:
+            return self.mark_file(encoding.encode(image), watermark, seed=seed)
+        written, pixels = write_new_file(image, encoding, watermark)
+        data, source = written.data, choose_source(written.data, self._options.source_type)
+        written = written.then(lambda file: with_source(file, source))
+        registration = self._describe(data, pixels, watermark, seed if watermark else None)
+        definition = define_manifest(
+            pixels, registration, has_earlier=False, file=written.data, source=source, is_plain=True
+        )
+        marked = self._sign(definition, encoding.format, written.data, parent=None)
+        return MarkedFile.of(marked, written.notes, pixels, registration)
+
+    def using(self, origin: Origin, options: MarkOptions | None = None) -> Marker:
+        """Return a marker of the same signer, for another origin and other options."""
+        other = copy.copy(self)
+        other._origin, other._options = origin, options or self._options  # noqa: SLF001 - its own class
+        return other
 
     def for_replaced_faces(self, model: Model) -> Marker:
         """Return a marker of the same signer for photographs whose faces `model` replaced."""
-        other = copy.copy(self)
-        other._origin = replace(self._origin, model=model, has_replaced_faces=True)  # noqa: SLF001 - its own class
-        other._options = MarkOptions(source_type=SourceType.COMPOSITE)  # noqa: SLF001 - same
-        return other
+        origin = replace(self._origin, model=model, has_replaced_faces=True)
+        return self.using(origin, MarkOptions(source_type=SourceType.COMPOSITE))
 
     def has_made(self, marked: bytes, data: bytes, watermark: bytes | None = None) -> bool:
         """Tell whether `marked` is what this marker makes of `data`, but for the time and the signature."""

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
-from ..errors import CertificateError, MarkError
+from ..errors import CertificateError, MarkError, SigningError
 from .certificates import Certificates
 
 COMMAND_SECONDS: Final = 60.0
@@ -64,7 +64,7 @@ class Signer:
                 if self.time_stamp_url
                 else ""
             )
-            raise MarkError("the manifest was not signed", got=str(error), hint=hint) from error
+            raise SigningError("the manifest was not signed", got=str(error), hint=hint) from error
         return signed.getvalue()
 
 
@@ -117,12 +117,12 @@ class CommandKey:
                 self._command, input=data, capture_output=True, check=False, timeout=COMMAND_SECONDS
             )
         except (OSError, IndexError, subprocess.TimeoutExpired) as error:
-            raise MarkError(
+            raise SigningError(
                 "the signing command", expected="one that runs", got=str(error) or name
             ) from error
         if done.returncode:
             words = done.stderr.decode(errors="replace").strip()
-            raise MarkError(
+            raise SigningError(
                 f"the signing command {name} ended with {done.returncode}", got=words or "no word"
             )
         signature = stored_form(done.stdout, data, self._certificates)

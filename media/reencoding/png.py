@@ -10,9 +10,10 @@ import zlib
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
+from PIL import Image
 
 from ..files.chunks import PNG_START, Chunk, png_chunk, png_chunks
 from ..pixels.picture import exif_turn
@@ -33,6 +34,11 @@ REPLACED: Final = frozenset({b"IHDR", b"IDAT", b"fcTL", b"fdAT", b"tRNS", b"hIST
 SAFE_TO_COPY: Final = 0x20
 """Bit of a name's last letter."""
 FILTER_UP: Final = 2
+SAMPLED_FROM_ROWS: Final = 256
+SAMPLE_BANDS: Final = 4
+SAMPLE_BAND_ROWS: Final = 12
+RUNS_LARGER_MAX: Final = 1.05
+"""Size of the run-length encoded sample over that of the usual encoding."""
 _DISPOSAL_AT: Final = 24
 
 
@@ -147,10 +153,27 @@ def _control(number: int, box: Box, delay: bytes) -> bytes:
     return png_chunk(b"fcTL", place + delay + bytes(2))
 
 
+def encode_png(image: Image.Image, **options: Any) -> bytes:
+    """Return a PNG, run-length encoded where a sample shows that zlib's search for repeats gains little.
+
+    That holds for photographs and most generated images, and takes a quarter of the time.
+    """
+    if image.height >= SAMPLED_FROM_ROWS:
+        tops = (image.height * (2 * band + 1) // (2 * SAMPLE_BANDS) for band in range(SAMPLE_BANDS))
+        bands = [image.crop((0, top, image.width, top + SAMPLE_BAND_ROWS)) for top in tops]
+        runs, searched = (
+            sum(len(encoded(band, "PNG", compress_type=kind, icc_profile=None)) for band in bands)
+            for kind in (zlib.Z_RLE, zlib.Z_FILTERED)
+        )
+        if runs <= RUNS_LARGER_MAX * searched:
+            options["compress_type"] = zlib.Z_RLE
+    return encoded(image, "PNG", **options)
+
+
 def _compressed(channels: Samples) -> bytes:
     """Return filtered and compressed rows. Pillow chooses better filters, but cannot write colour of 16 bits."""
     if channels.dtype == np.uint8:
-        file = encoded(image_of(channels), "PNG")
+        file = encode_png(image_of(channels))
         return b"".join(chunk.content for chunk in png_chunks(file) if chunk.name == b"IDAT")
     rows = np.ascontiguousarray(channels, ">u2").reshape(len(channels), -1).view(np.uint8)
     filtered = np.full((len(rows), 1 + rows.shape[1]), FILTER_UP, np.uint8)

@@ -17,7 +17,7 @@ from PIL import Image, ImageChops
 
 from ..errors import MarkError
 from ..pixels.image import Pixels
-from ..pixels.scaling import strips_of
+from ..pixels.samples import STRIP_PIXELS
 from .code_word import encode, nearest_words, word_of
 from .detail import FLAT, Light, fold, grey_of, level, working_copy
 from .flatness import flatness_of
@@ -96,13 +96,28 @@ def embed(pixels: Pixels, code: bytes) -> Pixels:
     Raises:
         MarkError: it is too small or too long, has a watermark, or its texture is so dense that none can be read.
     """
+    marked = embed_unchecked(pixels, code)
+    check_readable(marked, code)
+    return marked
+
+
+def embed_unchecked(pixels: Pixels, code: bytes) -> Pixels:
+    """Return the same without reading it back, for callers that read it from the finished file."""
     check_size(pixels.width, pixels.height)
-    canvas = _Canvas.of(pixels, code)
-    for ratio, loss in (SMALL_STRENGTH,) if canvas.tile == SMALL_TILE else STRENGTHS:
+    grey = grey_of(pixels)
+    canvas = _Canvas.of(grey, code)
+    strengths = (SMALL_STRENGTH,) if canvas.tile == SMALL_TILE else STRENGTHS
+    for ratio, loss in strengths:
         mark = canvas.mark(ratio, loss)
-        if canvas.errors(mark) <= TRIAL_ERRORS:
+        if (ratio, loss) == strengths[-1] or canvas.errors(mark) <= TRIAL_ERRORS:
             break
-    marked = _add(pixels, _weakened(pixels, canvas, ratio, loss, mark))
+    mark = _weakened(grey, canvas, ratio, loss, mark)
+    del grey  # a large image needs the memory
+    return _add(pixels, mark)
+
+
+def check_readable(marked: Pixels, code: bytes) -> None:
+    """Raise MarkError unless the watermark of an image says these 8 bytes."""
     found = read_whole(marked)
     if found is None or found.code != code:
         raise MarkError(
@@ -111,7 +126,6 @@ def embed(pixels: Pixels, code: bytes) -> Pixels:
             got="a texture, or edges, in which it is lost",
             hint="mark it without a watermark",
         )
-    return marked
 
 
 def check_size(width: int, height: int) -> None:
@@ -125,12 +139,11 @@ def check_size(width: int, height: int) -> None:
         )
 
 
-def _weakened(pixels: Pixels, canvas: _Canvas, ratio: float, loss: float, mark: Light) -> Light:
+def _weakened(grey: Image.Image, canvas: _Canvas, ratio: float, loss: float, mark: Light) -> Light:
     """Return the mark that is weakest in flat regions and still outlasts the trials; `mark` if none does."""
-    grey = grey_of(pixels)
-    scale = math.sqrt(FLAT_TRIAL_PIXELS / (pixels.width * pixels.height))
+    scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
     if scale < 1:
-        size = (round(pixels.width * scale), round(pixels.height * scale))
+        size = (round(grey.width * scale), round(grey.height * scale))
         grey = grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5)
     flatness = flatness_of(canvas.light)
     for share in FLAT_SHARES:
@@ -159,9 +172,9 @@ class _Canvas:
     """Those of the carriers of the code word to which the picture is nearest, of all that carry the 8 bytes."""
 
     @classmethod
-    def of(cls, pixels: Pixels, code: bytes) -> _Canvas:
+    def of(cls, grey: Image.Image, code: bytes) -> _Canvas:
         """Look at a picture, and choose the code word; MarkError when it has a watermark."""
-        light = working_copy(grey_of(pixels))
+        light = working_copy(grey)
         detail, strength = level(light)
         earlier = read_upright(detail)
         if earlier is not None:
@@ -171,12 +184,12 @@ class _Canvas:
                 got=earlier.code.hex(),
                 hint="mark it without another one",
             )
-        tile = SMALL_TILE if pixels.width * pixels.height < SMALL_SIDE**2 else TILE
+        tile = SMALL_TILE if grey.width * grey.height < SMALL_SIDE**2 else TILE
         views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])
         standing = views.mean(axis=0)
         word = nearest_words(signs_of(standing / usual_sizes(standing))[None], word_of(code))[0]
         return cls(
-            size=(pixels.width, pixels.height),
+            size=grey.size,
             light=light,
             strength=strength,
             tile=tile,
@@ -263,13 +276,15 @@ def _change(mark: Light, size: tuple[int, int]) -> Image.Image:
 
 def _add(pixels: Pixels, mark: Light) -> Pixels:
     """Return a picture with the mark, which is resized to it, in its light; colours stay."""
-    size = (pixels.width, pixels.height)
-    change = _change(mark, size)
-    marked, top = io.BytesIO(), 0
-    for strip in strips_of(pixels):
-        part = change.crop((0, top, strip.width, top + strip.height))
-        marked.write(ImageChops.add(strip, Image.merge("RGB", (part,) * 3), 1, -128).tobytes())
-        top += strip.height
+    change = _change(mark, (pixels.width, pixels.height))
+    samples = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
+    marked, rows = io.BytesIO(), max(1, STRIP_PIXELS // pixels.width)
+    for top in range(0, pixels.height, rows):
+        strip = samples[top : top + rows].astype(np.int16)
+        step = np.asarray(change.crop((0, top, pixels.width, top + len(strip)))) - np.int16(128)
+        for channel in range(3):  # several times as fast as broadcasting over an axis of three
+            strip[..., channel] += step
+        marked.write(strip.clip(0, 255).astype(np.uint8).data)
     return Pixels(
         width=pixels.width, height=pixels.height, rgb=marked.getvalue(), media_type=pixels.media_type
     )

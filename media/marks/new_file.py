@@ -1,0 +1,145 @@
+"""Makes a file of an image that a generator holds in memory, with a watermark if one is asked for.
+
+Owns which images and arrays are accepted, and the formats and default qualities of new files. Of the image's metadata, only
+the colour profile is kept.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from types import MappingProxyType
+from typing import Final, Self
+
+import numpy as np
+from PIL import Image
+
+from ..errors import MarkError
+from ..files.formats import JPEG, PNG, WEBP, Format
+from ..pixels.image import Pixels, decode_image
+from ..pixels.limits import check_size
+from ..reencoding.edits import encoded
+from ..reencoding.png import encode_png
+from ..reencoding.written import Written
+from ..watermark.embedding import check_readable, embed_unchecked
+
+FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
+DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})
+"""Those of Pillow."""
+QUALITIES: Final = range(1, 101)
+RAISED_QUALITIES: Final = (50, 75, 90)
+"""Tried in turn when a watermark does not survive a lower quality."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Encoding:
+    """How a new file is written."""
+
+    format: Format = PNG
+    quality: int | None = None
+    """None for a lossless format."""
+
+    @classmethod
+    def of(cls, name: str, quality: int | None = None) -> Self:
+        """Return the encoding that a user names; MarkError if there is none."""
+        found = FORMATS.get(name.lower())
+        if found is None:
+            raise MarkError("the format is not supported", expected="png, jpeg or webp", got=ascii(name))
+        if quality is not None and found is PNG:
+            raise MarkError("a PNG has no quality", hint="leave it out, or choose jpeg or webp")
+        if quality is not None and quality not in QUALITIES:
+            raise MarkError("the quality is out of range", expected="1 to 100", got=str(quality))
+        return cls(format=found, quality=quality or DEFAULT_QUALITIES.get(found))
+
+    def encode(self, image: Image.Image) -> bytes:
+        """Return the file of an image that `plain_image` made."""
+        profile = image.info.get("icc_profile")
+        if self.format is PNG:
+            return encode_png(image, icc_profile=profile)
+        if self.format is JPEG and image.mode == "RGBA":
+            raise MarkError("a JPEG cannot hold the image's transparency", hint="choose png or webp")
+        return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
+
+
+def plain_image(given: object) -> Image.Image:
+    """Return a PIL image or an array as a new image in RGB, or in RGBA if it has transparent pixels.
+
+    An array has the shape (height, width) or (height, width, 1, 3 or 4), and holds uint8 or floats from 0 to 1.
+
+    Raises:
+        MarkError: it is neither, or has more than 8 bits per sample.
+        ImageRejected: it is empty or too large.
+    """
+    image = given if isinstance(given, Image.Image) else _image_of_array(given)
+    check_size(*image.size)
+    if image.mode.startswith(("I", "F")):
+        raise MarkError(
+            f"an image of mode {image.mode} would lose precision", hint="save it as a PNG and pass the bytes"
+        )
+    try:
+        plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
+    except (OSError, ValueError) as error:  # Pillow reads the pixels of an opened file only now
+        raise MarkError("the image cannot be converted to RGB", got=str(error)) from error
+    if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
+        plain = plain.convert("RGB")
+    plain.info = {
+        "icc_profile": image.info.get("icc_profile") if image.mode in {"RGB", "RGBA", "P"} else None
+    }
+    return plain
+
+
+def _image_of_array(given: object) -> Image.Image:
+    if not hasattr(given, "__array__"):
+        raise MarkError(
+            "this cannot be marked",
+            expected="a PIL image, an array or the bytes of an image file",
+            got=type(given).__name__,
+        )
+    try:
+        samples = np.asarray(given)
+    except (TypeError, RuntimeError) as error:
+        raise MarkError("the array cannot be read", got=str(error)) from error
+    if samples.ndim == 3 and samples.shape[2] == 1:
+        samples = samples[..., 0]
+    if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in {3, 4})):
+        raise MarkError(
+            "the array is not one image",
+            expected="the shape (height, width, channels)",
+            got=str(samples.shape),
+        )
+    if samples.dtype.kind == "f":
+        low, high = float(samples.min()), float(samples.max())
+        if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
+            raise MarkError("the array has another scale", expected="0 to 1", got=f"{low:g} to {high:g}")
+        samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
+    if samples.dtype != np.uint8:
+        raise MarkError("the array has another type", expected="uint8 or floats", got=str(samples.dtype))
+    return Image.fromarray(samples)
+
+
+def write_new_file(image: Image.Image, encoding: Encoding, code: bytes | None) -> tuple[Written, Pixels]:
+    """Return the file of an RGB image, and its pixels. The watermark `code` was read back from them.
+
+    Raises:
+        MarkError: the image cannot carry a watermark, or has one.
+    """
+    pixels = Pixels(
+        width=image.width, height=image.height, rgb=image.tobytes(), media_type=encoding.format.media_type
+    )
+    if code is not None:
+        pixels, info = embed_unchecked(pixels, code), image.info
+        image = Image.frombytes("RGB", image.size, pixels.rgb)
+        image.info = info
+    higher = [quality for quality in RAISED_QUALITIES if quality > (encoding.quality or QUALITIES[-1])]
+    notes: tuple[str, ...] = ()
+    while True:
+        data = encoding.encode(image)
+        stored = pixels if encoding.format is PNG else decode_image(data)
+        try:
+            if code is not None:
+                check_readable(stored, code)
+            return Written(data=data, notes=notes), stored
+        except MarkError:
+            if not higher:
+                raise
+        encoding = replace(encoding, quality=higher.pop(0))
+        notes = (f"It was encoded at quality {encoding.quality}, which the watermark needs.",)
