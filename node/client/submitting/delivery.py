@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from ..base.answers import Receipt
@@ -167,12 +167,16 @@ class Delivery:
         encoded = payload.encode()
         kept = self._group.statement(item.slot)
         known = self._outbox.stage_id(network, author, encoded)
+
+        async def others() -> Sequence[bytes]:
+            return () if known is None else (known,)
+
         await self._say(
             item,
             payload,
             None,
             kept=kept if kept is not None and kept.payload == encoded else None,
-            others=() if known is None else (known,),
+            others=others,
         )
         if item.id is not None:
             ids[item.label] = item.id
@@ -184,10 +188,11 @@ class Delivery:
         kept = self._group.statement(item.slot)
         if kept is not None and kept.header.batch != header:
             kept = None
-        others: Sequence[bytes] = ()
-        if kept is None:
-            others = await self._client.batches_by_root(self.draft.author, part.records_root)
-            others = [other for other in others if await self._has_seed_of(other, header)]
+
+        async def others() -> Sequence[bytes]:
+            found = await self._client.batches_by_root(self.draft.author, part.records_root)
+            return [other for other in found if await self._has_seed_of(other, header)]
+
         await self._say(item, part.payload, header, kept=kept, others=others)
 
     async def _has_seed_of(self, statement_id: bytes, header: BatchHeader) -> bool:
@@ -209,18 +214,19 @@ class Delivery:
         header: BatchHeader | None,
         *,
         kept: Statement | None,
-        others: Sequence[bytes],
+        others: Callable[[], Awaitable[Sequence[bytes]]],
     ) -> None:
         """See that the node holds one statement: `kept`, one of `others`, or a new one."""
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._said_before
             return None
-        for other in others:
-            if await self._is_held(item, other):
-                item.reused = True
-                return None
         statement = kept
         for _ in range(SIGNINGS_MAX):
+            # Asked before each attempt: what took the sequence number may be an earlier statement of the same records.
+            for other in await others():
+                if await self._is_held(item, other):
+                    item.reused = True
+                    return None
             if statement is None:
                 statement = await self._sign(item.slot, payload, header)
             try:
