@@ -3,6 +3,7 @@
 Owns what other people's programs, and the commands, need of a node; nothing in the node uses it. Its parts:
 
     asynchronous, synchronous   the clients, in terms of tasks
+    marking                     one call that marks and registers an image
     detecting                   whether an image is marked or registered as AI-generated
     compliance                  the report on the Code of Practice
     viewing                     the images of private batches
@@ -42,19 +43,29 @@ if TYPE_CHECKING:
     from .detecting import Detected as Detected
     from .keys import read_key as read_key
     from .keys import read_view_key as read_view_key
+    from .marking.asynchronous import AsyncMarkingClient as AsyncMarkingClient
+    from .marking.queue import BacklogFullError as BacklogFullError
+    from .marking.results import ImageReceipt as ImageReceipt
+    from .marking.results import MarkedImage as MarkedImage
+    from .marking.synchronous import MarkingClient as MarkingClient
     from .submitting.submission import SubmissionReceipt as SubmissionReceipt
     from .synchronous import NodeClient as NodeClient
     from .viewing import SavedImages as SavedImages
 
 _PLACES = {
+    "AsyncMarkingClient": "marking.asynchronous",
     "AsyncNodeClient": "asynchronous",
     "Audit": "auditing.audit",
     "Audited": "auditing.many",
+    "BacklogFullError": "marking.queue",
     "CheckFailedError": "base.errors",
     "ClientError": "base.errors",
     "Compliance": "compliance.report",
     "Detected": "detecting",
     "Event": "base.events",
+    "ImageReceipt": "marking.results",
+    "MarkedImage": "marking.results",
+    "MarkingClient": "marking.synchronous",
     "NodeApi": "base.api",
     "NodeBusy": "base.http",
     "NodeClient": "synchronous",

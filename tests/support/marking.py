@@ -148,3 +148,11 @@ def time_stamps(folder: Path) -> Any:
         ).stdout
 
     return answer
+
+
+def signer_files(folder: Path) -> dict[str, Path]:
+    """Write the certificates and their key; return them as the arguments of a marking client."""
+    files = {"certificate": folder / "chain.pem", "certificate_key": folder / "signer.pem"}
+    files["certificate"].write_bytes(chain().certificates)
+    files["certificate_key"].write_bytes(chain().key)
+    return files

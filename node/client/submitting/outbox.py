@@ -18,7 +18,7 @@ import fcntl
 import json
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 from types import MappingProxyType, NoneType
@@ -316,23 +316,31 @@ class Group:
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Hold the group, so that no two commands sign for it at once; RefusedError when another does."""
-        descriptor = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(file_lock(self.path / "lock"))
+            except BlockingIOError as error:
+                raise RefusedError(
+                    f"batch {self.path.name}",
+                    expected="one process at a time",
+                    got="another one that works on it",
+                    advice="wait for it to end",
+                ) from error
+            yield
+
+
+@contextmanager
+def file_lock(path: Path, *, wait: bool = False) -> Iterator[None]:
+    """Hold a lock that ends with the process at the latest; without `wait`, BlockingIOError if another holds it."""
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
         try:
-            self._lock(descriptor)
             yield
         finally:
-            os.close(descriptor)
-
-    def _lock(self, descriptor: int) -> None:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            raise RefusedError(
-                f"batch {self.path.name}",
-                expected="one process at a time",
-                got="another one that works on it",
-                advice="wait for it to end",
-            ) from error
+            fcntl.flock(descriptor, fcntl.LOCK_UN)  # a child that was forked meanwhile would keep it
+    finally:
+        os.close(descriptor)
 
 
 def write_durably(path: Path, content: bytes) -> None:

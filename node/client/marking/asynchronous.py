@@ -1,0 +1,405 @@
+"""Marks images and registers them in the background, for asynchronous programs.
+
+Owns the order that makes the promise true: a number is taken, the file is made, its record is synced, and only then the
+file is returned. No node is asked on that way.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
+
+from ....consensus.publication import Publication
+from ....media.errors import CertificateError, MarkError, SigningError
+from ....media.marks.model import Model
+from ....media.watermark_code import watermark_code
+from ...settings.data_dir import DataDir
+from ..auditing.asked import read_digest
+from ..auditing.trust_store import read_network
+from ..base.access import api_token
+from ..base.address import API_VARIABLE, DATA_DIR_VARIABLE, DEFAULT_API
+from ..base.answers import Receipt
+from ..base.api import POLL_SECONDS, NodeApi
+from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.errors import CheckFailedError, NotFoundError, RefusedError, UnreachableError, UsageError
+from ..base.threads import in_thread
+from ..submitting.authoring import Author
+from .courier import Courier, now_ms
+from .queue import Entry, ImageQueue, Kind, Limits, queue_folder
+from .results import ImageReceipt, MarkedImage
+
+if TYPE_CHECKING:
+    from numpy.typing import ArrayLike
+    from PIL.Image import Image
+
+    from ....consensus.base.signing import LedgerKey
+    from ....media.marks.marker import MarkedFile, Marker, MarkOptions
+
+BACKLOG_MAX: Final = 250_000
+BACKLOG_BYTES_MAX: Final = 8 * 2**30
+WAIT_SECONDS: Final = 900.0
+CLOSING_SECONDS: Final = 5.0
+
+Markable: TypeAlias = "Image | ArrayLike | bytes"
+"""A PIL image, an array, or the bytes of an image file."""
+
+_Found = TypeVar("_Found")
+_log: Final = logging.getLogger("facechain.marking")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Parts:
+    """What an open client holds."""
+
+    marker: Marker
+    queue: ImageQueue
+    api: NodeApi
+    author: Author
+    courier: Courier
+
+
+class AsyncMarkingClient:
+    """Marks and registers images under one key; an asynchronous context manager that any number of tasks may share.
+
+    Several clients and processes may use one data directory. Whichever of them is open delivers the images of all.
+    """
+
+    def __init__(
+        self,
+        address: str | None = None,
+        *,
+        key: LedgerKey,
+        certificate: Path | str,
+        certificate_key: Path | str | None = None,
+        sign_command: Sequence[str] = (),
+        time_stamp_url: str | None = None,
+        data_dir: Path | str | None = None,
+        token: str | None = None,
+        network: Path | str | None = None,
+        backlog_max: int = BACKLOG_MAX,
+        backlog_bytes_max: int = BACKLOG_BYTES_MAX,
+        confirmations: int = MARGIN_BLOCKS,
+    ) -> None:
+        """Name a node, a signer and a data directory. Nothing is opened yet.
+
+        Args:
+            address: of the node's HTTP API; else FACECHAIN_API, else port 7441 of this machine.
+            key: registers the images, and needs the role submitter or producer. See `read_key`.
+            certificate: file of the certificates that sign the C2PA manifests, in PEM, the signer's first.
+            certificate_key: file of that signer's private key; None where `sign_command` signs.
+            sign_command: a program and its arguments. It reads bytes and writes their signature.
+            time_stamp_url: RFC 3161 authority that is asked for each image.
+            data_dir: where registrations wait, on a local disk that outlasts the process; else FACECHAIN_DATA_DIR.
+            token: the node's; else FACECHAIN_API_TOKEN, else that of the data directory.
+            network: its genesis file or its id in hex; else that of the data directory, else the node's.
+            backlog_max: images in the outbox at which `mark` raises `BacklogFullError`.
+            backlog_bytes_max: the same for the published files and references that wait for their upload.
+            confirmations: blocks that must confirm an image before it leaves the outbox.
+
+        Raises:
+            UsageError: there is no data directory or no way to sign, or a limit is below 1.
+        """
+        folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
+        if not folder:
+            raise UsageError(
+                "Registrations need a folder to wait in", advice=f"pass data_dir or set {DATA_DIR_VARIABLE}"
+            )
+        if (certificate_key is None) == (not sign_command):
+            raise UsageError("Pass either certificate_key or sign_command")
+        if min(backlog_max, backlog_bytes_max, confirmations) < 1:
+            raise UsageError("backlog_max, backlog_bytes_max and confirmations must be at least 1")
+        self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
+        self._key = key
+        self._certificate = certificate
+        self._certificate_key = certificate_key
+        self._sign_command = sign_command
+        self._time_stamp_url = time_stamp_url
+        self._data_dir = DataDir(root=Path(folder).expanduser().absolute())
+        self._token = token
+        self._network = network
+        self._limits = Limits(images=backlog_max, file_bytes=backlog_bytes_max)
+        self._confirmations = confirmations
+        self._stack = AsyncExitStack()
+        self._parts: _Parts | None = None
+        self._marking: set[asyncio.Task[MarkedImage]] = set()
+
+    async def __aenter__(self) -> Self:
+        from ....media.marks.marker_files import open_marker
+
+        async with AsyncExitStack() as stack:
+            signing = open_marker(
+                self._certificate,
+                self._certificate_key,
+                sign_command=self._sign_command,
+                time_stamp_url=self._time_stamp_url,
+            )
+            try:
+                marker = await in_thread(stack.enter_context, signing)
+            except MarkError as error:
+                raise _converted(UsageError, error) from error
+            author = Author(
+                key=self._key, network_id=await in_thread(read_network, self._network, self._data_dir)
+            )
+            token = api_token(self._data_dir) if self._token is None else self._token
+            api = await stack.enter_async_context(NodeApi(self.address, token=token))
+            folder = queue_folder(self._data_dir.root, self._key.public)
+            queue = await in_thread(lambda: stack.enter_context(closing(ImageQueue.open(folder))))
+            courier = Courier(queue, api, author, confirmations=self._confirmations)
+            self._parts = _Parts(marker=marker, queue=queue, api=api, author=author, courier=courier)
+            stack.push_async_callback(self._finish, self._parts, asyncio.create_task(courier.run()))
+            self._stack = stack.pop_all()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._parts = None
+        await self._stack.aclose()
+
+    async def _finish(self, parts: _Parts, delivering: asyncio.Task[None]) -> None:
+        """Let running calls end, then hand the node what waits: this may be the last client for a while."""
+        delivering.cancel()
+        await asyncio.wait([delivering, *self._marking])
+        try:
+            async with asyncio.timeout(CLOSING_SECONDS):
+                newest = await in_thread(parts.queue.newest)
+                while newest and await parts.courier.deliver(up_to=newest) is None:
+                    pass
+        except Exception as error:  # noqa: BLE001 - nothing is lost, so closing does not fail
+            reason = str(error) or "the node did not answer in time"
+            _log.warning(
+                "Marked images stay in %s until a client is opened again: %s", parts.queue.folder, reason
+            )
+
+    @property
+    def _open(self) -> _Parts:
+        if self._parts is None:
+            raise RuntimeError("client: expected use as a context manager, got a call outside it")
+        return self._parts
+
+    async def mark(
+        self,
+        image: Markable,
+        model: Model | str,
+        *,
+        format: str | None = None,  # noqa: A002 - as in Pillow
+        quality: int | None = None,
+        publish: bool = False,
+        perceptual_hash: bool = True,
+        watermark: bool = True,
+        options: MarkOptions | None = None,
+    ) -> MarkedImage:
+        """Return an image as a file with a watermark and a signed manifest. Its registration is on disk by then.
+
+        Args:
+            image: a PIL image; an array of shape (height, width, channels), uint8 or floats from 0 to 1; or the bytes of
+                a file, which keeps its format, quality and metadata.
+            model: the generator's name, or a `Model` with its version and the hash of its weights. They become public.
+            format: `png` (the default), `jpeg` or `webp`; not for bytes.
+            quality: 1 to 100; by default 75 for JPEG and 80 for WebP.
+            publish: upload the file, so that every node serves it.
+            perceptual_hash: False keeps it off the chain; an edited copy is then found only by its watermark.
+            watermark: False for images that cannot take one: those below 256 pixels a side, or with one already.
+            options: declares a composite, or removes prompts from the metadata of a file.
+
+        Raises:
+            UsageError: the image cannot be marked, or an argument is wrong.
+            BacklogFullError: too many images wait for the node.
+            RefusedError: the manifest could not be signed.
+            OSError: the registration could not be written.
+        """
+        parts = self._open
+        if publish and not perceptual_hash:
+            raise UsageError("A published image cannot be registered without its perceptual hash")
+        publication = Publication.UNPUBLISHED if perceptual_hash else Publication.PRIVATE
+
+        def work() -> MarkedImage:
+            from ....media.marks.manifest import Origin
+
+            with _client_errors():
+                named = Model.of(model)
+                origin = Origin(network=parts.author.network_id, author=self._key.public, model=named)
+                size, make = _prepare(parts.marker.using(origin, options), image, format, quality)
+                kind = Kind(
+                    model=named, publication=Publication.PUBLISHED if publish else publication, size=size
+                )
+                seed, number = parts.queue.take_number(kind, self._limits)
+                code = watermark_code(seed, number) if watermark else None
+                return replace(
+                    self._register(parts.queue, make(code, seed), kind, seed, number), watermark=code
+                )
+
+        task = asyncio.create_task(in_thread(work))
+        self._marking.add(task)
+        task.add_done_callback(self._marking.discard)
+        return await task
+
+    def _register(
+        self, queue: ImageQueue, marked: MarkedFile, kind: Kind, seed: bytes, number: int
+    ) -> MarkedImage:
+        from ....consensus.records import NO_CLUSTER, Record
+        from ....media.pixels.image import file_hash, pixel_hash
+
+        pixels = marked.pixels
+        record = Record(
+            pixel_hash=pixel_hash(pixels),
+            file_hash=file_hash(marked.data),
+            generator_index=number,
+            cluster=NO_CLUSTER,
+        )
+        file = marked.data if kind.publication is Publication.PUBLISHED else None
+        size = (pixels.width, pixels.height)
+        entry = Entry(kind=kind, seed=seed, record=record, look=marked.look, size=size, file=file)
+        queue.add(entry, self._limits, now_ms=now_ms())
+        return MarkedImage(
+            data=marked.data,
+            media_type=pixels.media_type,
+            pixel_hash=record.pixel_hash,
+            file_hash=record.file_hash,
+            watermark=None,
+            notes=marked.notes,
+        )
+
+    async def receipt(
+        self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> ImageReceipt:
+        """Return the receipt of a marked image or of its handle; with `wait`, once so many blocks confirm it.
+
+        Raises:
+            NotFoundError: this key has not marked that file.
+            UnreachableError: only the node knows, and it does not answer. With `wait`, it is asked again.
+            CheckFailedError: time is up.
+        """
+        digest = read_digest(image) if isinstance(image, str) else image.file_hash
+        if not wait:
+            return await self._receipt(digest)
+
+        async def confirmed() -> ImageReceipt | None:
+            found = await self._receipt(digest)
+            return found if found.confirmations >= wait else None
+
+        return await self._until(
+            confirmed, f"Image {digest.hex()} has not reached {wait} confirmations", timeout_seconds
+        )
+
+    async def _receipt(self, digest: bytes) -> ImageReceipt:
+        parts, pending = self._open, ImageReceipt(handle=digest.hex())
+        place = await in_thread(parts.queue.find, digest)
+        if place is None:
+            own = (item for item in await parts.api.registrations(digest) if item.author == self._key.public)
+            claim = next((item for item in own if item.file_hash == digest), None)
+            if claim is None:
+                raise NotFoundError(f"This key has marked no file with the hash {digest.hex()}")
+            place = (claim.batch, claim.record)
+        batch, record = place
+        try:
+            status = None if batch is None else await parts.api.statement(batch)
+        except NotFoundError:
+            return pending
+        if status is None or status.receipt is Receipt.REFUSED:
+            return pending
+        return replace(
+            pending,
+            level=status.receipt.value,
+            batch=batch,
+            record=record,
+            height=status.height,
+            confirmations=status.confirmations,
+        )
+
+    async def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
+        """Send all images that were marked so far, and return once the node has them or `wait` blocks confirm them.
+
+        This ends their batches early, so do not call it after each image.
+
+        Raises:
+            UsageError: `wait` is more than the client's `confirmations`.
+            RefusedError: the node refuses the key or the token, or the daily quota is used up. The images stay on disk.
+            CheckFailedError: time is up.
+        """
+        parts = self._open
+        if wait > self._confirmations:
+            raise UsageError(
+                f"wait is {wait}, but images are followed for only {self._confirmations} confirmations"
+            )
+        newest = await in_thread(parts.queue.newest)
+
+        async def delivered() -> bool | None:
+            least = await parts.courier.deliver(up_to=newest)
+            return True if least is not None and least >= wait else None
+
+        if newest:
+            goal = f"{wait} confirmations" if wait else "the node"
+            await self._until(delivered, f"The marked images have not reached {goal}", timeout_seconds)
+
+    async def _until(
+        self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
+    ) -> _Found:
+        """Ask until there is an answer; a node that is away is waited for."""
+        problem = None
+        try:
+            async with asyncio.timeout(seconds):
+                while True:
+                    try:
+                        found, problem = await ask(), self._open.courier.problem
+                        if found is not None:
+                            return found
+                    except UnreachableError as error:
+                        problem = error
+                    await asyncio.sleep(POLL_SECONDS)
+        except TimeoutError:
+            reason = "" if problem is None else f" ({problem})"
+            raise CheckFailedError(
+                f"{failure} within {seconds:g} s{reason}", advice="delivery goes on in the background"
+            ) from problem
+
+    async def backlog(self) -> int:
+        """Return how many images of this key are in the outbox: waiting for a batch, a node or their confirmations."""
+        return await in_thread(self._open.queue.count)
+
+
+def _prepare(
+    marker: Marker, image: Markable, form: str | None, quality: int | None
+) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedFile]]:
+    """Check an image; return its size, and the function that marks it with a watermark and its seed."""
+    from ....media.marks.new_file import Encoding, plain_image
+    from ....media.pixels.frames import decoding, open_checked
+    from ....media.pixels.limits import check_container
+
+    if not isinstance(image, bytes | bytearray | memoryview):
+        encoding, plain = Encoding.of(form or "png", quality), plain_image(image)
+        return plain.size, lambda code, seed: marker.mark_image(plain, encoding, code, seed=seed)
+    data = bytes(image)
+    with decoding():
+        found = check_container(data)
+        size = open_checked(data).size
+    if quality is not None or (form is not None and Encoding.of(form).format is not found):
+        raise UsageError(
+            f"A {found.name} file keeps its format and quality", advice="pass a PIL image to choose them"
+        )
+    return size, lambda code, seed: marker.mark_file(data, code, seed=seed)
+
+
+@contextmanager
+def _client_errors() -> Iterator[None]:
+    """Tell a caller's mistake from a failure of the signer."""
+    from ....media.pixels.image import ImageRejected
+
+    try:
+        yield
+    except (SigningError, CertificateError) as error:
+        raise _converted(RefusedError, error) from error
+    except MarkError as error:
+        raise _converted(UsageError, error) from error
+    except ImageRejected as error:
+        raise UsageError("The image cannot be registered", expected=error.expected, got=error.got) from error
+
+
+def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:
+    return kind(
+        error.message, expected=error.expected or None, got=error.got or None, advice=error.hint or None
+    )

@@ -1,0 +1,217 @@
+"""Takes the images of a queue to a node: one batch for each kind and block interval, through the outbox and its delivery.
+
+Owns when a batch is made and when it is forgotten. Every step can be repeated: the queue fixes a batch's images before
+anything is signed, the same images give the same group in the outbox, and a delivery never sends what a node has.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Final, NoReturn
+
+from ....consensus.base.hashing import sha256
+from ....consensus.publication import Publication
+from ..base.answers import Receipt
+from ..base.errors import ClientError, NotFoundError, RefusedError
+from ..base.threads import in_thread
+from ..batch.stages import MODEL_LABEL, mark_unpublished, model_stage
+from ..submitting.authoring import Author
+from ..submitting.outbox import Draft, Group, Outbox, file_lock
+from ..submitting.sequence import Submitter
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from .queue import Batch, ImageQueue, Kind
+
+TICK_SECONDS: Final = 0.25
+"""How often the queue is looked at, and a lock that another process holds is tried again."""
+FIRST_RETRY_SECONDS: Final = 5.0
+"""Between attempts while the block interval is not known yet."""
+REPORT_SECONDS: Final = 600.0
+"""A problem that lasts is logged this often."""
+REFERENCES_BYTES: Final = 4 * 2**20
+"""Of the references in one upload. Published files go one at a time, so that a refused one stops no other."""
+
+_log: Final = logging.getLogger("facechain.marking")
+
+
+class Courier:
+    """Delivers one queue. Of all that share it, one works at a time, so that a key signs in order."""
+
+    def __init__(self, queue: ImageQueue, api: NodeApi, author: Author, *, confirmations: int) -> None:
+        """`confirmations`: how many blocks must confirm a batch before it leaves the outbox."""
+        self._queue = queue
+        self._api = api
+        self._author = author
+        self._confirmations = confirmations
+        self._outbox = Outbox(queue.folder)
+        self._submitter = Submitter(
+            client=api, outbox=self._outbox, open_key=lambda: author.key, timeout_seconds=0
+        )
+        self._interval_ms: int | None = None
+        self._reported_at: float | None = None
+        self.problem: Exception | None = None
+        """Why the last round failed."""
+
+    async def run(self) -> NoReturn:
+        """Make a round in each block interval while images wait, and when the next batch is due."""
+        clock = asyncio.get_running_loop().time
+        next_round = 0.0
+        while True:
+            await asyncio.sleep(TICK_SECONDS)
+            try:
+                is_due = clock() >= next_round or (
+                    self.problem is None and await in_thread(self._is_batch_due)
+                )
+                if not is_due or not await in_thread(self._queue.count):
+                    continue
+                await self.deliver()
+                self._reported_at = None
+            except Exception as error:  # noqa: BLE001 - whatever it was, the images must be tried again
+                self.problem = error
+                if self._reported_at is None or clock() > self._reported_at + REPORT_SECONDS:
+                    self._reported_at = clock()
+                    _log.warning(
+                        "Marked images stay in %s and will be sent later: %s", self._queue.folder, error
+                    )
+            next_round = clock() + (
+                FIRST_RETRY_SECONDS if self._interval_ms is None else self._interval_ms / 1_000
+            )
+
+    def _is_batch_due(self) -> bool:
+        oldest = self._queue.oldest_ungathered()
+        return (
+            oldest is not None
+            and self._interval_ms is not None
+            and abs(now_ms() - oldest[1]) >= self._interval_ms
+        )
+
+    async def deliver(self, *, up_to: int = 0) -> int | None:
+        """Make one round; return the fewest confirmations of the images with an id of at most `up_to`.
+
+        Those images do not wait for the end of their interval. None means that one of them is not at the node yet.
+
+        Raises:
+            ClientError: the node is unreachable, or has refused a batch. Batches of other kinds were still delivered.
+        """
+        with ExitStack() as stack:
+            while True:
+                try:
+                    stack.enter_context(file_lock(self._queue.folder / "delivery.lock"))
+                    break
+                except BlockingIOError:
+                    await asyncio.sleep(TICK_SECONDS)
+            try:
+                least = await self._round(up_to)
+            except ClientError as error:
+                self.problem = error
+                raise
+        self.problem = None
+        return least
+
+    async def _round(self, up_to: int) -> int | None:
+        await self._author.greet(self._api)
+        if self._interval_ms is None:
+            self._interval_ms = (await self._api.genesis()).params.spacing_ms
+        batches = await in_thread(self._queue.gather, age_ms=self._interval_ms, now_ms=now_ms(), up_to=up_to)
+        least = self._confirmations
+        refused: dict[Kind, RefusedError] = {}
+        for batch in batches:
+            if batch.kind in refused and not batch.statements:
+                continue
+            try:
+                confirmations = await self._deliver(batch)
+            except RefusedError as error:
+                refused[batch.kind] = error
+                continue
+            if batch.id <= up_to:
+                least = min(least, confirmations)
+        if refused:
+            raise next(iter(refused.values()))
+        oldest = await in_thread(self._queue.oldest_ungathered)
+        return None if oldest is not None and oldest[0] <= up_to else least
+
+    async def _deliver(self, batch: Batch) -> int:
+        """See that the node has a batch, again if it has lost it; return its confirmations."""
+        confirmations = await self._confirmations_of(batch)
+        if confirmations is None:
+            receipt = await self._submitter.deliver(await in_thread(self._keep, batch), wait=0)
+            places = [(part.id, record) for part in receipt.parts for record in range(part.images)]
+            await in_thread(self._queue.keep_places, batch, places)
+            confirmations = receipt.confirmations
+        refusal = await self._upload(batch)
+        if confirmations >= self._confirmations:
+            if refusal is not None:
+                _log.warning("Marked images are registered, but the node refused their files: %s", refusal)
+            await in_thread(self._forget, batch)
+        return confirmations
+
+    async def _confirmations_of(self, batch: Batch) -> int | None:
+        """Return the fewest confirmations of a batch's parts; None unless the node has them all."""
+        try:
+            found = [await self._api.statement(statement) for statement in batch.statements]
+        except NotFoundError:
+            return None
+        if any(status.receipt is Receipt.REFUSED for status in found):
+            return None
+        return min((status.confirmations for status in found), default=None)
+
+    def _keep(self, batch: Batch) -> Group:
+        """Return the group of a batch in the outbox, which is written the first time."""
+        from ....consensus.records import Records
+        from ....consensus.statement import seed_commitment
+
+        images = self._queue.images_of(batch)
+        records = Records.of(record for record, _ in images)
+        publication = batch.kind.publication
+        public = publication is not Publication.PRIVATE
+        stages = (model_stage(batch.kind.model),)
+        draft = Draft(
+            author=self._author.key.public,
+            network=None,
+            key="",
+            path="",
+            width=batch.size[0],
+            height=batch.size[1],
+            public=public,
+            seed=batch.seed if public else None,
+            seed_commitment=seed_commitment(batch.seed),
+            micro_batch=0,
+            manifest_hash=sha256(records.packed),
+            stages=mark_unpublished(stages, MODEL_LABEL)[0]
+            if publication is Publication.UNPUBLISHED
+            else stages,
+            model=MODEL_LABEL,
+            clustering=None,
+            filter=None,
+            wait=0,
+            with_objects=False,
+        )
+        return self._outbox.keep(draft, records, tuple(look for _, look in images))
+
+    def _forget(self, batch: Batch) -> None:
+        self._keep(batch).drop()  # first, or a crash would leave a group that nothing names
+        self._queue.remove(batch)
+
+    async def _upload(self, batch: Batch) -> ClientError | None:
+        """Send the published files or the references of a batch. Return a refusal: it must not hold up registrations."""
+        refusal, after = None, 0
+        is_published = batch.kind.publication is Publication.PUBLISHED
+        size_bytes = 1 if is_published else REFERENCES_BYTES
+        while files := await in_thread(self._queue.files_of, batch, after=after, size_bytes=size_bytes):
+            after, contents = files[-1][0], {digest: content for _, digest, content in files}
+            try:
+                await self._api.put_object(*contents.popitem())
+            except (RefusedError, NotFoundError) as error:
+                refusal = error
+            else:
+                await in_thread(self._queue.remove_files, [image for image, _, _ in files])
+        return refusal
+
+
+def now_ms() -> int:
+    """Return the Unix time, which processes share."""
+    return time.time_ns() // 1_000_000

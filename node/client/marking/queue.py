@@ -1,0 +1,377 @@
+"""The part of the outbox in which single images wait for their batch, and the counter of their watermarks.
+
+Owns one SQLite database for each key. Every change is one synced transaction, so any number of threads and processes may
+share it, and a crash loses nothing that was returned. An image stays here until its batch is deep in the chain.
+
+    outbox/marking/KEY/queue.sqlite     this database
+    outbox/marking/KEY/groups, stages   the batches that are on their way, as `submit` keeps them
+
+A node looks for a watermark in the batches whose range of numbers includes it, and opens only a few of them. Images of one
+kind therefore take their numbers from a run of their own, and no batch spans two runs.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+import sqlite3
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self
+
+from ....consensus.publication import Publication
+from ....media.files.writing import sync_folder
+from ....media.marks.model import Model
+from ....media.watermark_code import NUMBERS
+from ..base.errors import CheckFailedError, RefusedError
+from ..submitting.outbox import FOLDER, PRIVATE_MODE, file_lock
+
+if TYPE_CHECKING:
+    from ....consensus.records import Record
+
+DATABASE: Final = "queue.sqlite"
+VERSION: Final = 1
+RUN_NUMBERS: Final = 8_192
+"""Watermark numbers in a run. So many records fit into one statement of 1 MiB."""
+BUSY_SECONDS: Final = 60.0
+
+_SETTINGS: Final = """
+PRAGMA auto_vacuum = FULL;
+PRAGMA journal_mode = WAL;
+PRAGMA synchronous = FULL;
+PRAGMA fullfsync = ON;
+PRAGMA wal_autocheckpoint = 64;
+PRAGMA journal_size_limit = 262144;
+"""
+_SCHEMA: Final = f"""
+BEGIN IMMEDIATE;
+CREATE TABLE counter (seed BLOB, free INTEGER, inode TEXT, images INTEGER, file_bytes INTEGER);
+CREATE TABLE runs (kind TEXT PRIMARY KEY, seed BLOB, free INTEGER) WITHOUT ROWID;
+CREATE TABLE images (
+    id INTEGER PRIMARY KEY AUTOINCREMENT, kind TEXT, seed BLOB, number INTEGER, width INTEGER, height INTEGER,
+    pixel_hash BLOB, file_hash BLOB, look BLOB, time_ms INTEGER, batch INTEGER, statement BLOB, record INTEGER
+);
+CREATE INDEX images_by_file ON images (file_hash);
+CREATE INDEX images_by_batch ON images (batch);
+CREATE TABLE files (image INTEGER PRIMARY KEY, content BLOB);
+INSERT INTO counter VALUES (NULL, 0, NULL, 0, 0);
+PRAGMA user_version = {VERSION};
+COMMIT;
+"""  # noqa: S608 - a constant
+
+
+class BacklogFullError(RefusedError):
+    """Too many images wait for their registration. The image was not marked; try again when the node has caught up."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Kind:
+    """What the images of a batch share."""
+
+    model: Model
+    publication: Publication
+    size: tuple[int, int]
+    """As the image was handed in; a JPEG is registered as it is displayed."""
+
+    def encode(self) -> str:
+        """Return the form in the database."""
+        model = self.model
+        weights = None if model.weights is None else model.weights.hex()
+        return json.dumps([model.name, model.version, weights, self.publication, *self.size])
+
+    @classmethod
+    def decode(cls, text: str) -> Self:
+        """Read what `encode` wrote."""
+        name, version, weights, publication, width, height = json.loads(text)
+        model = Model(name=name, version=version, weights=weights and bytes.fromhex(weights))
+        return cls(model=model, publication=Publication(publication), size=(width, height))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """One image."""
+
+    kind: Kind
+    seed: bytes
+    record: Record
+    look: bytes
+    size: tuple[int, int]
+    file: bytes | None = None
+    """To upload once a node has the batch: a published file, or the reference of another."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Batch:
+    """Images that are registered together. They do not change once it exists."""
+
+    id: int
+    kind: Kind
+    seed: bytes
+    size: tuple[int, int]
+    statements: tuple[bytes, ...]
+    """Ids of its parts; none until a node has acknowledged them all."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limits:
+    """How much may wait."""
+
+    images: int
+    file_bytes: int
+
+
+def queue_folder(data_dir: Path, author: bytes) -> Path:
+    """Return the folder of a key in a data directory."""
+    return data_dir / FOLDER / "marking" / author.hex()
+
+
+def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
+    """Return the public keys whose images wait in a data directory."""
+    found = []
+    for path in sorted(queue_folder(data_dir, b"").glob(f"*/{DATABASE}")):
+        with closing(ImageQueue.open(path.parent)) as queue:
+            if queue.count():
+                found.append(bytes.fromhex(path.parent.name))
+    return tuple(found)
+
+
+class ImageQueue:
+    """The images of one key; see the module. Every method blocks."""
+
+    def __init__(self, folder: Path, connection: sqlite3.Connection) -> None:
+        self.folder = folder
+        self._connection = connection
+        self._lock = threading.Lock()
+
+    @classmethod
+    def open(cls, folder: Path) -> Self:
+        """Open the queue in a folder, or create it; CheckFailedError if a later release wrote it."""
+        for path in (*reversed(folder.parents[:2]), folder):
+            path.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+            sync_folder(path.parent)
+        database = folder / DATABASE
+        with file_lock(folder / "opening.lock", wait=True), _as_os_error(database):
+            connection = sqlite3.connect(
+                database, timeout=BUSY_SECONDS, isolation_level=None, check_same_thread=False
+            )
+            try:
+                _prepare(connection, database)
+            except BaseException:
+                connection.close()
+                raise
+        return cls(folder, connection)
+
+    def close(self) -> None:
+        """Close the database."""
+        with self._lock:
+            self._connection.close()
+
+    @contextmanager
+    def _transaction(self, *, writes: bool = True) -> Iterator[sqlite3.Connection]:
+        with self._lock, _as_os_error(self.folder / DATABASE), self._connection as connection:
+            connection.execute("BEGIN IMMEDIATE" if writes else "BEGIN")
+            yield connection
+
+    def take_number(self, kind: Kind, limits: Limits) -> tuple[bytes, int]:
+        """Return a seed, and a number that it never had before; BacklogFullError if the image could not be added."""
+        name = kind.encode()
+        with self._transaction() as db:
+            self._check_room(db, limits)
+            run = db.execute("SELECT seed, free FROM runs WHERE kind = ?", (name,)).fetchone()
+            seed, number = run if run and run[1] % RUN_NUMBERS else _start_run(db)
+            db.execute("REPLACE INTO runs VALUES (?, ?, ?)", (name, seed, number + 1))
+        return seed, number
+
+    def add(self, entry: Entry, limits: Limits, *, now_ms: int) -> None:
+        """Write an image durably; BacklogFullError if there is no room."""
+        record = entry.record
+        row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
+        with self._transaction() as db:
+            self._check_room(db, limits)
+            image = db.execute(
+                "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
+                (*row, record.pixel_hash, record.file_hash, entry.look, now_ms),
+            ).lastrowid
+            if entry.file is not None:
+                db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
+            _count(db, images=1, file_bytes=len(entry.file or b""))
+
+    def _check_room(self, db: sqlite3.Connection, limits: Limits) -> None:
+        images, file_bytes = db.execute("SELECT images, file_bytes FROM counter").fetchone()
+        if images >= limits.images:
+            reached = f"{images} images wait for their registration, and the limit is {limits.images}"
+        elif file_bytes >= limits.file_bytes:
+            reached = (
+                f"{file_bytes} bytes of files wait for their upload, and the limit is {limits.file_bytes}"
+            )
+        else:
+            return
+        raise BacklogFullError(
+            f"The backlog is full: {reached}", advice="check that the node runs and accepts this key"
+        )
+
+    def count(self) -> int:
+        """Return how many images are here."""
+        with self._transaction(writes=False) as db:
+            images: int = db.execute("SELECT images FROM counter").fetchone()[0]
+        return images
+
+    def newest(self) -> int:
+        """Return the id of the image that was added last; 0 if the queue is empty."""
+        with self._transaction(writes=False) as db:
+            return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
+
+    def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[Batch, ...]:
+        """Make a batch of each kind whose first image is `age_ms` old or has an id of at most `up_to`; return all batches.
+
+        A kind waits while no node has acknowledged its previous batch, so that an outage leaves few and large ones.
+        A batch's id is that of its first image, and the oldest one comes first.
+        """
+        with self._transaction() as db:
+            due = db.execute(
+                "SELECT min(id), kind, seed, number / :run, width, height FROM images WHERE batch IS NULL "
+                "AND kind NOT IN (SELECT kind FROM images WHERE id = batch AND statement IS NULL) "
+                "GROUP BY 2, 3, 4, 5, 6 HAVING abs(:now - min(time_ms)) >= :age OR min(id) <= :up_to",
+                {"run": RUN_NUMBERS, "now": now_ms, "age": age_ms, "up_to": up_to},
+            ).fetchall()
+            db.executemany(
+                "UPDATE images SET batch = ? WHERE batch IS NULL AND kind = ? AND seed = ? "
+                "AND number / ? = ? AND width = ? AND height = ?",
+                [(*row[:3], RUN_NUMBERS, *row[3:]) for row in due],
+            )
+            rows = db.execute(
+                "SELECT batch, kind, seed, width, height, group_concat(DISTINCT hex(statement)) FROM images "
+                "WHERE batch IS NOT NULL GROUP BY batch ORDER BY batch"
+            ).fetchall()
+        return tuple(
+            Batch(
+                id=first,
+                kind=Kind.decode(kind),
+                seed=seed,
+                size=(width, height),
+                statements=tuple(bytes.fromhex(text) for text in statements.split(",") if text),
+            )
+            for first, kind, seed, width, height, statements in rows
+        )
+
+    def oldest_ungathered(self) -> tuple[int, int] | None:
+        """Return the id and the time of the first image without a batch."""
+        with self._transaction(writes=False) as db:
+            row: tuple[int, int] | None = db.execute(
+                "SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1"
+            ).fetchone()
+        return row
+
+    def images_of(self, batch: Batch) -> list[tuple[Record, bytes]]:
+        """Return the record and the perceptual hash of each image of a batch, in order."""
+        from ....consensus.records import NO_CLUSTER, Record
+
+        with self._transaction(writes=False) as db:
+            rows = db.execute(
+                "SELECT pixel_hash, file_hash, number, look FROM images WHERE batch = ? ORDER BY id",
+                (batch.id,),
+            ).fetchall()
+        return [
+            (Record(pixel_hash=pixels, file_hash=file, generator_index=number, cluster=NO_CLUSTER), look)
+            for pixels, file, number, look in rows
+        ]
+
+    def keep_places(self, batch: Batch, places: Sequence[tuple[bytes | None, int]]) -> None:
+        """Note the statement and the record number of each image of a batch, in order."""
+        with self._transaction() as db:
+            rows = db.execute(
+                "SELECT id, statement, record FROM images WHERE batch = ? ORDER BY id", (batch.id,)
+            ).fetchall()
+            db.executemany(
+                "UPDATE images SET statement = ?, record = ? WHERE id = ?",
+                [(*place, row[0]) for row, place in zip(rows, places, strict=True) if row[1:] != place],
+            )
+
+    def find(self, file_hash: bytes) -> tuple[bytes | None, int | None] | None:
+        """Return the statement and record number of an image, both None until a node has it; None if it is not here."""
+        with self._transaction(writes=False) as db:
+            row: tuple[bytes | None, int | None] | None = db.execute(
+                "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1", (file_hash,)
+            ).fetchone()
+        return row
+
+    def files_of(self, batch: Batch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
+        """Return image id, file hash and content of the files to upload after an id, about `size_bytes` of them."""
+        found = []
+        with self._transaction(writes=False) as db:
+            query = (
+                "SELECT id, file_hash, content FROM images JOIN files ON image = id "
+                "WHERE batch = ? AND id > ? ORDER BY id"
+            )
+            with closing(db.execute(query, (batch.id, after))) as rows:
+                while size_bytes > 0 and (row := rows.fetchone()):
+                    found.append(row)
+                    size_bytes -= len(row[2])
+        return found
+
+    def remove_files(self, images: Iterable[int]) -> None:
+        """Forget the files of these images."""
+        with self._transaction() as db:
+            _remove_files(db, images)
+
+    def remove(self, batch: Batch) -> None:
+        """Forget a batch with its images."""
+        with self._transaction() as db:
+            images = [row[0] for row in db.execute("SELECT id FROM images WHERE batch = ?", (batch.id,))]
+            _remove_files(db, images)
+            db.execute("DELETE FROM images WHERE batch = ?", (batch.id,))
+            _count(db, images=-len(images))
+
+
+def _prepare(connection: sqlite3.Connection, database: Path) -> None:
+    connection.executescript(_SETTINGS)
+    version = connection.execute("PRAGMA user_version").fetchone()[0]
+    if version == 0:
+        connection.executescript(_SCHEMA)
+        sync_folder(database.parent)
+    elif version != VERSION:
+        raise CheckFailedError(
+            str(database), expected=f"format {VERSION}", got=version, advice="upgrade facechain"
+        )
+    # A copy, such as a restored backup, would repeat the numbers that the original gave out since. It gets a new seed.
+    inode = str(database.stat().st_ino)
+    with connection:
+        connection.execute("BEGIN IMMEDIATE")
+        if connection.execute(
+            "UPDATE counter SET seed = NULL, inode = ? WHERE inode IS NOT ?", (inode, inode)
+        ).rowcount:
+            connection.execute("DELETE FROM runs")
+
+
+def _start_run(db: sqlite3.Connection) -> tuple[bytes, int]:
+    """Return the seed and the first number of a new run. A new seed is drawn only when the numbers are used up."""
+    seed, first = db.execute("SELECT seed, free FROM counter").fetchone()
+    if seed is None or first not in NUMBERS:
+        seed, first = secrets.token_bytes(32), 0
+    db.execute("UPDATE counter SET seed = ?, free = ?", (seed, first + RUN_NUMBERS))
+    return seed, first
+
+
+def _remove_files(db: sqlite3.Connection, images: Iterable[int]) -> None:
+    size_bytes = 0
+    for image in images:
+        if row := db.execute("SELECT length(content) FROM files WHERE image = ?", (image,)).fetchone():
+            db.execute("DELETE FROM files WHERE image = ?", (image,))
+            size_bytes += row[0]
+    _count(db, file_bytes=-size_bytes)
+
+
+def _count(db: sqlite3.Connection, *, images: int = 0, file_bytes: int = 0) -> None:
+    db.execute("UPDATE counter SET images = images + ?, file_bytes = file_bytes + ?", (images, file_bytes))
+
+
+@contextmanager
+def _as_os_error(database: Path) -> Iterator[None]:
+    """Report a full disk or a damaged database as other failures of the disk are."""
+    try:
+        yield
+    except sqlite3.Error as error:
+        raise OSError(f"{database}: {error}") from error

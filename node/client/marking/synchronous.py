@@ -1,0 +1,133 @@
+"""Marks images and registers them in the background, for programs that wait for each call.
+
+Owns nothing but the waiting: the work is that of `asynchronous`.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Coroutine, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+from ..base.checkpoints import MARGIN_BLOCKS
+from ..base.threads import LoopThread
+from .asynchronous import BACKLOG_BYTES_MAX, BACKLOG_MAX, WAIT_SECONDS, AsyncMarkingClient, Markable
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....media.marks.marker import MarkOptions
+    from ....media.marks.model import Model
+    from .results import ImageReceipt, MarkedImage
+
+_Found = TypeVar("_Found")
+
+
+class MarkingClient:
+    """Marks and registers images under one key; a context manager, or opened and closed by hand.
+
+    Any number of threads may share it. Each process opens its own, after a fork; they may share the data directory.
+    """
+
+    def __init__(
+        self,
+        address: str | None = None,
+        *,
+        key: LedgerKey,
+        certificate: Path | str,
+        certificate_key: Path | str | None = None,
+        sign_command: Sequence[str] = (),
+        time_stamp_url: str | None = None,
+        data_dir: Path | str | None = None,
+        token: str | None = None,
+        network: Path | str | None = None,
+        backlog_max: int = BACKLOG_MAX,
+        backlog_bytes_max: int = BACKLOG_BYTES_MAX,
+        confirmations: int = MARGIN_BLOCKS,
+    ) -> None:
+        """Name a node, a signer and a data directory; see `AsyncMarkingClient`."""
+        self._client = AsyncMarkingClient(
+            address,
+            key=key,
+            certificate=certificate,
+            certificate_key=certificate_key,
+            sign_command=sign_command,
+            time_stamp_url=time_stamp_url,
+            data_dir=data_dir,
+            token=token,
+            network=network,
+            backlog_max=backlog_max,
+            backlog_bytes_max=backlog_bytes_max,
+            confirmations=confirmations,
+        )
+        self._thread: LoopThread | None = None
+        self._lock = threading.Lock()
+
+    def open(self) -> Self:
+        """Check the certificate and start delivering in the background. The node need not be up."""
+        with self._lock:
+            if self._thread is None:
+                self._thread = LoopThread(self._client)
+        return self
+
+    def close(self) -> None:
+        """Try for a few seconds to hand the node what waits, and stop. The rest stays on disk for the next client."""
+        with self._lock:
+            thread, self._thread = self._thread, None
+            if thread is not None:
+                thread.close()
+
+    def __enter__(self) -> Self:
+        return self.open()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _run(self, work: Coroutine[Any, Any, _Found]) -> _Found:
+        thread = self._thread
+        if thread is None:
+            work.close()
+            raise RuntimeError(
+                "client: expected `with MarkingClient(…) as client` or `open()`, got a call outside it"
+            )
+        return thread.run(work)
+
+    def mark(
+        self,
+        image: Markable,
+        model: Model | str,
+        *,
+        format: str | None = None,  # noqa: A002 - as in Pillow
+        quality: int | None = None,
+        publish: bool = False,
+        perceptual_hash: bool = True,
+        watermark: bool = True,
+        options: MarkOptions | None = None,
+    ) -> MarkedImage:
+        """Return an image as a marked file whose registration is on disk; see `AsyncMarkingClient.mark`."""
+        return self._run(
+            self._client.mark(
+                image,
+                model,
+                format=format,
+                quality=quality,
+                publish=publish,
+                perceptual_hash=perceptual_hash,
+                watermark=watermark,
+                options=options,
+            )
+        )
+
+    def receipt(
+        self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> ImageReceipt:
+        """Return the receipt of a marked image or of its handle; see `AsyncMarkingClient.receipt`."""
+        return self._run(self._client.receipt(image, wait=wait, timeout_seconds=timeout_seconds))
+
+    def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
+        """Send all images that were marked so far; see `AsyncMarkingClient.flush`."""
+        self._run(self._client.flush(wait=wait, timeout_seconds=timeout_seconds))
+
+    def backlog(self) -> int:
+        """Return how many images of this key are in the outbox."""
+        return self._run(self._client.backlog())

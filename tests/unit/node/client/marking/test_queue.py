@@ -1,0 +1,77 @@
+"""The queue numbers watermarks and gathers batches; the time is the test's."""
+
+from contextlib import closing
+from itertools import pairwise
+
+import pytest
+
+from facechain.consensus.base.hashing import sha256
+from facechain.consensus.publication import Publication
+from facechain.consensus.records import NO_CLUSTER, Record
+from facechain.media.marks import Model
+from facechain.node.client import CheckFailedError
+from facechain.node.client.marking.queue import RUN_NUMBERS, Entry, ImageQueue, Kind, Limits
+
+LIMITS = Limits(images=1_000, file_bytes=1)
+INTERVAL_MS = 60_000
+
+
+@pytest.fixture
+def queue(tmp_path):
+    with closing(ImageQueue.open(tmp_path / "outbox/marking/key")) as opened:
+        yield opened
+
+
+def add(queue, model="m", now_ms=0):
+    kind = Kind(model=Model(name=model), publication=Publication.UNPUBLISHED, size=(8, 8))
+    seed, number = queue.take_number(kind, LIMITS)
+    digest = sha256(seed + number.to_bytes(4))
+    record = Record(pixel_hash=digest, file_hash=digest, generator_index=number, cluster=NO_CLUSTER)
+    queue.add(Entry(kind=kind, seed=seed, record=record, look=digest, size=(8, 8)), LIMITS, now_ms=now_ms)
+    return seed, number
+
+
+def gathered(queue, now_ms):
+    batches = queue.gather(age_ms=INTERVAL_MS, now_ms=now_ms)
+    return [[record.generator_index for record, _ in queue.images_of(batch)] for batch in batches]
+
+
+def test_a_batch_is_made_once_in_an_interval_and_not_while_the_one_before_is_unsent(queue):
+    add(queue)
+    add(queue, now_ms=INTERVAL_MS - 1)
+    assert gathered(queue, INTERVAL_MS - 1) == []
+    assert gathered(queue, INTERVAL_MS) == [[0, 1]]
+    for hour in (1, 2, 24):
+        add(queue, now_ms=hour * 3_600_000)
+        assert gathered(queue, (hour + 1) * 3_600_000) == [[0, 1]]
+    (first,) = queue.gather(age_ms=INTERVAL_MS, now_ms=0)
+    queue.keep_places(first, [(b"s" * 32, 0), (b"s" * 32, 1)])
+    assert gathered(queue, 25 * 3_600_000) == [[0, 1], [2, 3, 4]]
+
+
+def test_the_numbers_of_batches_do_not_interleave_however_the_models_do(queue):
+    for number in range(12):
+        add(queue, model=f"model {number % 4}")
+    spans = sorted((min(numbers), max(numbers)) for numbers in gathered(queue, INTERVAL_MS))
+    assert len(spans) == 4
+    assert all(before[1] < after[0] for before, after in pairwise(spans))
+
+
+def test_a_batch_ends_with_its_run_and_a_seed_with_its_numbers(queue):
+    seed, _ = add(queue)
+    add(queue, model="other")
+    queue._connection.execute("UPDATE runs SET free = free + ?", (RUN_NUMBERS - 2,))
+    assert [add(queue), add(queue)] == [(seed, RUN_NUMBERS - 1), (seed, 2 * RUN_NUMBERS)]
+    assert gathered(queue, INTERVAL_MS) == [[0, RUN_NUMBERS - 1], [RUN_NUMBERS], [2 * RUN_NUMBERS]]
+    queue._connection.execute("UPDATE counter SET free = ?", (2**32,))
+    other, number = add(queue, model="third")
+    assert (other != seed, number) == (True, 0)
+
+
+def test_a_damaged_or_newer_database_is_named(queue, tmp_path):
+    queue._connection.execute("PRAGMA user_version = 2")
+    with pytest.raises(CheckFailedError, match="upgrade facechain"):
+        ImageQueue.open(queue.folder)
+    (tmp_path / "queue.sqlite").write_bytes(b"damaged" * 1_000)
+    with pytest.raises(OSError, match=r"queue\.sqlite: file is not a database"):
+        ImageQueue.open(tmp_path)
