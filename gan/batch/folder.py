@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...consensus.records import Record, Records
+from ...media.files.writing import Durability, write_file
 from ...media.pixels.image import Pixels as DecodedImage
 from ...media.pixels.image import pixel_hash
 from ...media.pixels.perceptual import perceptual_hashes
@@ -151,7 +152,7 @@ def write_batch(
     shutil.rmtree(building, ignore_errors=True)
     (building / IMAGES).mkdir(parents=True)
     for index, data in zip(encoded.indices, encoded.files, strict=True):
-        (building / IMAGES / image_name(index)).write_bytes(data)
+        write_file(f"{building}/{IMAGES}/{image_name(index)}", data, durability=Durability.NONE)
     manifest = encoded.manifest()
     (building / MANIFEST_FILE).write_bytes(manifest)
     (building / RECORDS_FILE).write_bytes(encoded.records(labels).packed)

@@ -4,7 +4,7 @@ Object names are SHA-256 in hex; layout `HEX[0:2]/HEX`. What is read is hashed b
 believed.
 """
 
-# ruff: noqa: PTH103, PTH112, PTH116, PTH120 - paths as objects would double the time of a small image
+# ruff: noqa: PTH103, PTH116, PTH120 - paths as objects would double the time of a small image
 
 from __future__ import annotations
 
@@ -152,10 +152,11 @@ class ImageStore:
 
 def _write_here(final: str, data: bytes) -> None:
     """Do what `_put_file` does on this machine's disk, in half its time: a batch has thousands of small images."""
-    folder = os.path.dirname(final)
-    if not os.path.isdir(folder):
-        os.makedirs(folder, exist_ok=True)
-    write_file(final, data, durability=Durability.NONE)
+    try:
+        write_file(final, data, durability=Durability.NONE)
+    except FileNotFoundError:  # the first object of its folder
+        os.makedirs(os.path.dirname(final), exist_ok=True)
+        write_file(final, data, durability=Durability.NONE)
 
 
 def _beside(final: str) -> str:

@@ -30,7 +30,7 @@ NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 @contextmanager
 def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int]]:
     """Make a hidden file in `parent` and yield its path and descriptor. Unless it was renamed, it is removed at the end."""
-    _remove_abandoned(parent)
+    remove_abandoned(parent)
     while True:
         path = f"{parent}/.facechain-{secrets.token_hex(8)}.tmp"
         descriptor = os.open(path, NEW_FILE, mode)
@@ -64,7 +64,7 @@ def is_temporary(path: str) -> bool:
 
 
 @lru_cache(maxsize=1_024)
-def _remove_abandoned(parent: str) -> None:
+def remove_abandoned(parent: str) -> None:
     """Remove what killed processes of this user left. Cached, or writing many files would list their folder each time."""
     with suppress(OSError):
         for name in filter(_NAME.fullmatch, os.listdir(parent)):

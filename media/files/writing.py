@@ -1,16 +1,17 @@
-"""Writes a file whole or not at all: under a temporary name first, which `temporary` cleans up after a kill."""
+"""Writes a file whole or not at all: without a name first, or under one that `temporary` cleans up after a kill."""
 
 # ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
 
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import IntEnum
 from pathlib import Path
 
-from .temporary import is_temporary, temporary_file, temporary_folder
+from .temporary import is_temporary, remove_abandoned, temporary_file, temporary_folder
 
 
 class Durability(IntEnum):
@@ -62,13 +63,12 @@ def write_file(
         modified_s: its modification time in Unix seconds, in place of the present.
     """
     folder = os.path.dirname(path) or "."
+    remove_abandoned(folder)
+    if durability is Durability.NONE and _write_new(folder, path, content, mode, modified_s):
+        return
     try:
         with temporary_file(folder, mode=mode) as (temporary, descriptor):
-            written = 0
-            while written < len(content):  # a disk that gets full takes a part first
-                written += os.write(descriptor, memoryview(content)[written:])
-            if modified_s is not None:
-                os.utime(descriptor, (modified_s, modified_s))
+            _fill(descriptor, content, modified_s)
             if durability >= Durability.CONTENT:
                 os.fsync(descriptor)
             if replace:
@@ -79,6 +79,35 @@ def write_file(
         raise OSError(error.errno, error.strerror, str(path)) from error
     if durability >= Durability.NAME:
         sync_folder(Path(folder))
+
+
+def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modified_s: int | None) -> bool:
+    """Write a file that gets its name when it is whole: a third of the work of a temporary name, and a kill leaves nothing.
+
+    Returns False, with nothing changed, if the name is taken, the system has no such files (see open(2), O_TMPFILE), or
+    anything else fails. The caller then uses a temporary name, and reports what is wrong.
+    """
+    if sys.platform != "linux":
+        return False
+    try:
+        descriptor = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, mode)
+        try:
+            _fill(descriptor, content, modified_s)
+            # The path is absolute, so `src_dir_fd` is ignored; it makes Python call linkat(2), which follows the link.
+            os.link(f"/proc/self/fd/{descriptor}", path, src_dir_fd=descriptor)
+        finally:
+            os.close(descriptor)
+    except OSError:
+        return False
+    return True
+
+
+def _fill(descriptor: int, content: bytes, modified_s: int | None) -> None:
+    written = 0
+    while written < len(content):  # a disk that gets full takes a part first
+        written += os.write(descriptor, memoryview(content)[written:])
+    if modified_s is not None:
+        os.utime(descriptor, (modified_s, modified_s))
 
 
 def sync_folder(folder: Path) -> None:

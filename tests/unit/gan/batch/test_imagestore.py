@@ -114,10 +114,10 @@ def test_unknown_schemes_end_in_one_line() -> None:
 def test_a_disk_that_takes_nothing_is_named_and_left_as_it_was(tmp_path: Path, monkeypatch) -> None:
     store = ImageStore(str(tmp_path))
 
-    def refuse(_from: str, _to: str) -> None:
+    def refuse(_descriptor: int, _data: bytes) -> None:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(imagestore.os, "replace", refuse)
+    monkeypatch.setattr(imagestore.os, "write", refuse)
     with pytest.raises(StoreError, match="No space left"):
         store.put(b"face")
     assert not [path for path in tmp_path.rglob("*") if path.is_file()]

@@ -1,6 +1,7 @@
 """Files are written whole or not at all, and what a killed process left is removed by the next one."""
 
 import os
+import resource
 import signal
 import stat
 import subprocess
@@ -44,16 +45,40 @@ def test_the_next_writer_removes_what_a_killed_one_left_and_spares_a_running_one
     assert sorted(path.name for path in tmp_path.iterdir()) == [".notes.tmp", "next", "slow"]
 
 
-def test_a_file_has_the_mode_and_time_that_were_asked_for(tmp_path):
-    write_file(tmp_path / "key", b"secret", mode=0o600, modified_s=1_000)
+@pytest.mark.parametrize("durability", Durability)
+def test_a_file_has_the_mode_and_time_that_were_asked_for(tmp_path, durability):
+    write_file(tmp_path / "key", b"secret", mode=0o600, modified_s=1_000, durability=durability)
     found = (tmp_path / "key").stat()
     assert (stat.S_IMODE(found.st_mode), found.st_mtime) == (0o600, 1_000)
 
 
-def test_a_file_that_must_not_be_replaced_stays_and_is_named(tmp_path):
-    write_file(tmp_path / "key", b"old", replace=False)
+@pytest.mark.parametrize("durability", Durability)
+def test_a_file_is_replaced_and_a_missing_folder_is_reported(tmp_path, durability):
+    for content in (b"the old one", b"new"):
+        write_file(tmp_path / "a", content, durability=durability)
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"new"]
+    with pytest.raises(FileNotFoundError) as caught:
+        write_file(tmp_path / "missing" / "a", b"x", durability=durability)
+    assert caught.value.filename == str(tmp_path / "missing" / "a")
+
+
+@pytest.mark.parametrize("durability", Durability)
+def test_a_write_that_fails_half_way_leaves_no_file(tmp_path, durability):
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (1_000, before[1]))
+    try:
+        with pytest.raises(OSError, match="File too large"):
+            write_file(tmp_path / "a", bytes(2_000), durability=durability)
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("durability", Durability)
+def test_a_file_that_must_not_be_replaced_stays_and_is_named(tmp_path, durability):
+    write_file(tmp_path / "key", b"old", replace=False, durability=durability)
     with pytest.raises(FileExistsError) as caught:
-        write_file(tmp_path / "key", b"new", replace=False)
+        write_file(tmp_path / "key", b"new", replace=False, durability=durability)
     assert caught.value.filename == str(tmp_path / "key")
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [b"old"]
 
