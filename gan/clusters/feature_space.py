@@ -28,10 +28,16 @@ def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
     """Images in the feature space, (N, C), read in chunks."""
     points = _room_for(len(images), len(basis))
     for start in range(0, len(images), CHUNK_IMAGES):
-        chunk = images[start : start + CHUNK_IMAGES]
-        flat = chunk.reshape(len(chunk), -1).astype(np.float32) / np.float32(255)
-        points[start : start + len(chunk)] = (flat - mean) @ basis.T
+        centred = _flat(images[start : start + CHUNK_IMAGES])
+        centred -= mean
+        points[start : start + len(centred)] = centred @ basis.T
     return points
+
+
+def _flat(images: Pixels) -> Floats:
+    """Return a new array (N, D) of the pixels in [0, 1]. Callers change it in place: it takes hundreds of megabytes."""
+    flat: Floats = np.divide(images.reshape(len(images), -1), np.float32(255), dtype=np.float32)
+    return flat
 
 
 def _room_for(count: int, components: int) -> Floats:
@@ -44,9 +50,9 @@ def _room_for(count: int, components: int) -> Floats:
 def principal_components(images: Pixels, components: int) -> tuple[Floats, Floats, float]:
     """Mean (D,), basis (C, D) and the share of the variance that it keeps, of at most `FIT_SAMPLE` images."""
     step = max(1, -(-len(images) // FIT_SAMPLE))
-    sample = images[::step].reshape(len(images[::step]), -1).astype(np.float32) / np.float32(255)
-    mean = sample.mean(axis=0, dtype=np.float64).astype(np.float32)
-    centred = sample - mean
+    centred = _flat(images[::step])
+    mean = centred.mean(axis=0, dtype=np.float64).astype(np.float32)
+    centred -= mean
     kept = min(components, *centred.shape)
     wide = centred.shape[0] <= centred.shape[1]
     products = centred @ centred.T if wide else centred.T @ centred
