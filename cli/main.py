@@ -6,6 +6,7 @@ is asked for, so that `facechain --help` costs little more than Python and click
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -272,7 +273,9 @@ def run(arguments: Sequence[str] | None = None) -> int:
 
 def main() -> None:
     """Console script."""
-    sys.exit(run())
+    code = run()
+    gc.freeze()  # else Python searches all objects for cycles as it ends: a second, once torch is loaded
+    sys.exit(code)
 
 
 def _debug_asked(given: Sequence[str]) -> bool:

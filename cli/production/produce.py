@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from ...node.interpreter import settle_interpreter
 from ..common.keyring import ledger_key_info
 from ..common.marking import mark_signer_options, open_marker
 from ..common.options import (
@@ -208,6 +209,7 @@ def produce(
 
     Writes a batch folder that `facechain submit --batch` also takes, so a node that is down loses nothing.
     """
+    settle_interpreter()  # before torch is imported
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch
     from ...gan.device import open_device
