@@ -21,7 +21,7 @@ def headers() -> None:
     """Keep a chain of headers without a node.
 
     The headers of a network, from its genesis on, with the proof that every one was sealed by a producer. `facechain
-    verify --headers` holds proofs against it. What that is worth is in docs/audit.md.
+    verify --headers` holds proofs against it. What that is worth is in docs/trust.md.
     """
 
 

@@ -2,7 +2,7 @@
 
 Owns the file's form. Like the proof of a registration, it comes from anybody; :mod:`.judged_absence` checks it.
 
-Source: ``docs/audit.md``, section "The proof of absence".
+Source: ``docs/proof-files.md``, section "Proof of absence".
 """
 
 from __future__ import annotations

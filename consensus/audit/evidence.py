@@ -6,7 +6,7 @@ prover had: its state root commits to the roles of all heights, to the named sta
 hashes of all its ancestors, so everything older hangs on it by Merkle paths. Where administrators vouched for a
 block at or above the batch's, that block is the anchor, and :mod:`.links` lead to it from the genesis.
 
-Source: ``docs/audit.md``, section "The proof file".
+Source: ``docs/proof-files.md``.
 """
 
 from __future__ import annotations

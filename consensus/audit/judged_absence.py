@@ -3,7 +3,7 @@
 Owns the order of its checks. A stranger's chain has as little in it as one likes, so the proof counts only when
 something of the auditor's own vouches for its tip (:class:`.judgement.Own`).
 
-Source: ``docs/audit.md``, section "The proof of absence".
+Source: ``docs/proof-files.md``, section "Proof of absence".
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
 Owns the order of the layers and what each of them means. It trusts nothing in the evidence: every
 part is recomputed or checked against a hash or a signature. What it cannot judge, it does not claim:
-it sees the work of a few headers only, never that of the whole chain (``docs/audit.md``).
+it sees the work of a few headers only, never that of the whole chain (``docs/trust.md``).
 
-Source: ``docs/audit.md``, section "The layers".
+Source: ``docs/trust.md``, section "The checks".
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ def check_gap(run, gap, pixel_hash):
 
 
 def layers(fields, network, pixel_hash):
-    """Name each layer of docs/audit.md, then check it; return the block's height and whether links lead to it."""
+    """Name each check of docs/trust.md, then check it; return the block's height and whether links lead to it."""
     genesis, sealed, packed, path_0, role, shown, (runs, gaps), links = fields
     anchor, roots = header(sealed), split(packed)
 

@@ -2,7 +2,7 @@
 
     python verify_proof.py PICTURE PROOF.fcproof NETWORK_ID
 
-It needs Python 3.11 and PyNaCl, follows docs/audit.md and docs/protocol.md, and believes nothing but the network id.
+It needs Python 3.11 and PyNaCl, follows docs/proof-files.md and docs/protocol.md, and believes nothing but the network id.
 PICTURE is the registered file itself. The answer is a result of docs/audit.md or, for `failed`, also the layer.
 """
 
@@ -205,7 +205,7 @@ def follow(links, genesis):
 
 
 def layers(fields, network, file_hash, pixel_hash, found):
-    """Name each layer of docs/audit.md, then check it; put the answer into `found`."""
+    """Name each check of docs/trust.md, then check it; put the answer into `found`."""
     genesis, sealed, packed, path_0, anchor_role, blocks, ancestors, sealer_role, author_roles = fields[:9]
     batch, listed, (record, index, record_path), others, (mark, mark_path), links, later, counts = fields[9:]
     anchor, roots, line = header(sealed), split(packed), [header(item) for item in split(ancestors, 160)]

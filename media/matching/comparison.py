@@ -2,7 +2,7 @@
 
 Owns the three outcomes and the rules between them. What an outcome means for a verdict is for the caller to say.
 
-Source: ``docs/audit.md``, section "Altered copies".
+Source: ``docs/matching.md``.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ Only the picture in hand is read again: what the chain holds stays as it is.
 
 Owns which readings there are and how near each must come. It reads pixels and asks nobody.
 
-Source: ``docs/audit.md``, section "Altered copies".
+Source: ``docs/matching.md``.
 """
 
 from __future__ import annotations
