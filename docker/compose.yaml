@@ -1,5 +1,6 @@
 # A network of four nodes on one machine: three validators and a producing miner.
 #   docker compose -f docker/compose.yaml up --build --wait
+#   docker compose -f docker/compose.yaml logs found     # shows the token for POST /v1/marked-images
 #   facechain audit HASH --api http://127.0.0.1:7441
 #   docker compose -f docker/compose.yaml down --volumes
 # The keys that `found` makes have no passphrase: this network is for trying things out (docs/containers.md).
@@ -20,7 +21,7 @@ x-node: &node
       condition: service_completed_successfully
 
 services:
-  # One shot: keys and genesis on the first start, nothing afterwards.
+  # One shot: keys, genesis, a trial certificate and a signing token on the first start, nothing afterwards.
   found:
     image: facechain:validator
     build: &validator-build

@@ -2,7 +2,8 @@
 # Founds a trial network: found.sh NETWORK_FOLDER NODES_FOLDER NODE… ; the last node is the producer.
 # Makes an administrator's and a producer's key without passphrase and the genesis, once; then gives every node
 # the genesis, the last one the producer's key, and the folder `witness` the administrator's key and the first node's
-# token. Running it again changes nothing.
+# token. Every node also gets a trial certificate, and accepts one token that signs with the producer's key. The folder
+# `witness` keeps that token. Running it again changes nothing.
 set -eu
 
 network="$1" nodes="$2"
@@ -16,12 +17,30 @@ if [ ! -f "$network/genesis.json" ]; then
   facechain network init --name trial --preset test --data-dir "$network" \
     --admin admin --producer producer --submitter producer --out "$network/genesis.json"
 fi
+if [ ! -f "$network/certificate/chain.pem" ]; then
+  rm -rf "$network/certificate"
+  facechain certificate new 'facechain trial network' --days 3650 --data-dir "$network"
+fi
+if [ ! -s "$network/signing-token" ]; then
+  rm -f "$network/tokens/trial.json"
+  (umask 077 && facechain node token new trial --key producer --data-dir "$network" >"$network/signing-token")
+fi
 
 for folder in "$@" witness; do
   install -d -m 0700 "$nodes/$folder" "$nodes/$folder/keys"
   install -m 0644 "$network/genesis.json" "$nodes/$folder/genesis.json"
 done
-for node in "$@"; do last="$node"; done
+for node in "$@"; do
+  last="$node"
+  install -d -m 0700 "$nodes/$node/tokens" "$nodes/$node/certificate"
+  install -m 0600 "$network/tokens/trial.json" "$nodes/$node/tokens/trial.json"
+  if [ ! -f "$nodes/$node/certificate/chain.pem" ]; then
+    for file in key.pem root.pem chain.pem; do
+      install -m 0600 "$network/certificate/$file" "$nodes/$node/certificate/$file"
+    done
+  fi
+done
+install -m 0600 "$network/signing-token" "$nodes/witness/signing-token"
 install -m 0600 "$network/keys/producer.pem" "$nodes/$last/keys/producer.pem"
 install -m 0600 "$network/keys/admin.pem" "$nodes/witness/keys/admin.pem"
 if [ ! -f "$nodes/$1/api-token" ]; then
@@ -33,3 +52,4 @@ if [ "$(id -u)" -eq 0 ]; then
   chown -R 10001:10001 "$nodes"
 fi
 echo "found.sh: $# nodes share the network of $network/genesis.json"
+echo "found.sh: the token for POST /v1/marked-images is $(cat "$network/signing-token")"

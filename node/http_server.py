@@ -198,6 +198,8 @@ class ApiServer:
     ) -> None:
         if self._runner is None or self._context is None or self._site is None:
             return
+        if self._config.marking is not None:
+            await self._config.marking.close()
         self._site.close()
         for task in self._upkeep:
             task.cancel()

@@ -1,17 +1,24 @@
-"""Registers pictures that came over a node's API, as `facechain submit` does with files.
+"""Marks and registers images that came over a node's API, with the client library.
 
-Owns the limits of an archive that a program sends, and what the API answers when a picture is refused. The client library
-makes the batch and speaks to the node, so a picture is read, signed and handed in the same way everywhere.
+Owns the limits of an archive that a program sends, how long a token's key stays in memory, and what the API answers when
+an image is refused. The client library does the work and talks to the node, so an image is treated the same everywhere.
 
-This is the only part of a node that imports the client library. Whoever starts a node hands it `register`.
+This is the only part of a node that imports the client library. Whoever starts a node hands it `register` and a
+`MarkingClients`.
 """
 
 from __future__ import annotations
 
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from ..media.errors import CertificateError
 from ..media.files.archive import (
     ARCHIVE_STARTS,
     ARCHIVE_SUFFIX,
@@ -21,21 +28,37 @@ from ..media.files.archive import (
     open_zip,
 )
 from ..media.files.temporary import temporary_folder
-from .api.base.limits import RETRY_AFTER_SECONDS
+from .api.base.limits import RECEIPT_WAIT_SECONDS, RETRY_AFTER_SECONDS
 from .api.base.problems import RULE_STATUS, ApiProblem
 from .client.asynchronous import AsyncNodeClient
-from .client.base.errors import ClientError, UsageError
+from .client.base.errors import CheckFailedError, ClientError, NotFoundError, UsageError
 from .client.base.http import NodeRefused
 from .client.base.threads import in_thread
+from .client.marking.asynchronous import AsyncMarkingClient
+from .client.marking.queue import BacklogFullError, keys_with_backlog
+from .keys.private_files import TooOpen, read_private_file
 
 if TYPE_CHECKING:
     from ..consensus.base.signing import LedgerKey
+    from .api.base.marking import MarkChoices, MarkedFile, Sender
+    from .settings.config import NodeConfig
+
+_log = logging.getLogger(__name__)
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28
 """Of an archive: what its members may take together."""
 
 TIMEOUT_SECONDS: Final = 60.0
+KEY_IDLE_SECONDS: Final = 60.0
+"""A key is forgotten when it has had no request for this long and none of its images is waiting."""
+_ADVICE_OVER_HTTP: Final = (
+    ("--source-type ", "source_type="),
+    ("mark it without a watermark", "add watermark=false"),
+    ("mark it without another one", "add watermark=false"),
+)
+"""What the library advises, and the same in the parameters of `POST /v1/marked-images`."""
+_STOPPING: Final = "this node is stopping; try again"
 
 
 async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
@@ -57,6 +80,154 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
         except ClientError as error:
             raise _problem(error, str(folder)) from error
     return receipt.to_json()
+
+
+@dataclass(slots=True, kw_only=True)
+class _Opened:
+    """The client of one key."""
+
+    client: AsyncMarkingClient
+    requests: int = 0
+    """Those that are under way."""
+    was_used: bool = False
+    """Whether a request ended since the last check for idleness."""
+
+
+class MarkingClients:
+    """The API's `MarkingPort`: one `AsyncMarkingClient` for each key that is in use.
+
+    Only a token opens its key. So a client is opened by a request, also when images from before a restart are waiting.
+    """
+
+    def __init__(self, config: NodeConfig, network_id: bytes) -> None:
+        self._config = config
+        self._network_id = network_id
+        self._opened: dict[bytes, _Opened] = {}
+        self._opening = asyncio.Lock()
+        self._closing = asyncio.Event()
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def check_certificate(self) -> None:
+        """Raise CertificateError, TooOpen or OSError unless the certificate and its key can sign images."""
+        from ..media.marks.certificates import read_certificates, read_key  # noqa: PLC0415
+        from ..media.marks.marker_files import FILE_BYTES_MAX, read_pem  # noqa: PLC0415
+
+        certificate, key = self._config.certificate_files
+        certificates = read_certificates(read_pem(certificate), str(certificate))
+        read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
+
+    def warn_of_backlog(self) -> None:
+        """Log the keys whose images from before this start are waiting for a token."""
+        for public in keys_with_backlog(self._config.data_dir):
+            _log.warning(
+                "marked images of key %s are not confirmed yet; their registration goes on with the next request to "
+                "/v1/marked-images that has a token of this key",
+                public.hex(),
+            )
+
+    async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedFile:
+        """Return the marked file once its registration is on disk."""
+        async with self._client_of(sender) as client:
+            return await client.mark(
+                content,
+                choices.model,
+                publish=choices.publish,
+                perceptual_hash=choices.perceptual_hash,
+                watermark=choices.watermark,
+                options=choices.options,
+            )
+
+    async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
+        """Return a file's receipt as JSON, once it has `wait` confirmations or the time to wait is over."""
+        async with self._client_of(sender) as client:
+            try:
+                found = await client.receipt(file_hash.hex(), wait=wait, timeout_seconds=RECEIPT_WAIT_SECONDS)
+            except CheckFailedError:
+                found = await client.receipt(file_hash.hex())
+            return found.to_json()
+
+    async def close(self) -> None:
+        """Submit what is waiting and forget the keys."""
+        async with self._opening:
+            self._closing.set()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    @asynccontextmanager
+    async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
+        """Lend the client of a key to one request, and turn its errors into answers."""
+        async with self._opening:
+            if self._closing.is_set():
+                raise _come_again(503, "busy", _STOPPING)
+            opened = self._opened.get(sender.key.public) or await self._open(sender)
+        opened.requests += 1
+        try:
+            yield opened.client
+        except ClientError as error:
+            raise _problem(error, str(self._config.data_dir)) from error
+        except OSError as error:
+            _log.error("a marked image could not be registered: %s", error)
+            raise _come_again(503, "store-unavailable", "this node cannot write to its disk") from error
+        except RuntimeError as error:  # how a closed client refuses
+            if not self._closing.is_set():
+                raise
+            raise _come_again(503, "busy", _STOPPING) from error
+        finally:
+            opened.requests -= 1
+            opened.was_used = True
+
+    async def _open(self, sender: Sender) -> _Opened:
+        certificate, key = self._config.certificate_files
+        client = AsyncMarkingClient(
+            sender.api,
+            key=sender.key,
+            certificate=certificate,
+            certificate_key=key,
+            time_stamp_url=self._config.mark_time_stamp,
+            data_dir=self._config.data_dir,
+            token=sender.token,
+            network=self._network_id.hex(),
+        )
+        stack = AsyncExitStack()
+        try:
+            await in_thread(self.check_certificate)
+            await stack.enter_async_context(client)
+        except (ModuleNotFoundError, OSError, CertificateError, TooOpen, ClientError) as error:
+            _log.error("this node cannot mark images: %s", error)
+            raise ApiProblem(501, "marking-unavailable", _why_unavailable(error)) from error
+        opened = self._opened[sender.key.public] = _Opened(client=client)
+        task = asyncio.create_task(self._close_when_idle(sender.key.public, stack), name="marking client")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return opened
+
+    async def _close_when_idle(self, public: bytes, stack: AsyncExitStack) -> None:
+        opened = self._opened[public]
+        async with stack:
+            try:
+                while not self._closing.is_set():
+                    opened.was_used = False
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(self._closing.wait(), KEY_IDLE_SECONDS)
+                    if not (await opened.client.backlog() or opened.requests or opened.was_used):
+                        break
+            finally:
+                del self._opened[public]
+
+
+def _why_unavailable(error: Exception) -> str:
+    """Return what the sender may know of why the node cannot mark."""
+    if isinstance(error, ModuleNotFoundError):
+        return "this node cannot mark images; its operator must install facechain-node[c2pa]"
+    if isinstance(error, FileNotFoundError):
+        return (
+            "this node has no certificate to sign images with; its operator sets mark_certificate and "
+            "mark_certificate_key, or makes one for a trial with: facechain certificate new NAME"
+        )
+    return "this node cannot mark images; its log says why"
+
+
+def _come_again(status: int, code: str, message: str) -> ApiProblem:
+    return ApiProblem(status, code, message, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
 
 
 def _keep(content: bytes, file: Path) -> None:
@@ -81,6 +252,12 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
         if seconds is None:
             return ApiProblem(RULE_STATUS.get(error.code, 422), error.code, message)
         return ApiProblem(429, error.code, message, headers={"Retry-After": f"{seconds:.0f}"})
+    if isinstance(error, BacklogFullError):
+        return _come_again(429, "backlog-full", message)
+    if isinstance(error, NotFoundError):
+        return ApiProblem(404, "not-marked", message)
     if isinstance(error, UsageError):
+        for advice, over_http in _ADVICE_OVER_HTTP:
+            message = message.replace(advice, over_http)
         return ApiProblem(400, "image-refused", message, expected=error.expected, got=error.got)
-    return ApiProblem(503, "busy", message, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
+    return _come_again(503, "busy", message)

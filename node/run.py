@@ -18,6 +18,7 @@ from pathlib import Path
 from ..consensus.params import Genesis
 from ..media.files.writing import Durability, write_file
 from .allocator import give_memory_back
+from .api.base.marking import MarkingPort
 from .api.base.port import Registrar
 from .descriptors import raise_limit
 from .interpreter import settle_interpreter
@@ -31,14 +32,19 @@ _log = logging.getLogger(__name__)
 
 
 def run_node(
-    config: NodeConfig, genesis: Genesis, keys: NodeKeys, *, register: Registrar | None = None
+    config: NodeConfig,
+    genesis: Genesis,
+    keys: NodeKeys,
+    *,
+    register: Registrar | None = None,
+    marking: MarkingPort | None = None,
 ) -> None:
-    """Run a node until SIGTERM or SIGINT; raises as `Node.open` and `Node.run`. `register` makes batches for its API."""
+    """Run a node until SIGTERM or SIGINT; arguments and errors are those of `Node.open` and `Node.run`."""
     give_memory_back()
     raise_limit()
     settle_interpreter()
     signal.signal(signal.SIGHUP, lambda *_: reopen_log_files())  # also while a large store is being opened
-    with Node.open(config, genesis, keys, register=register) as node:
+    with Node.open(config, genesis, keys, register=register, marking=marking) as node:
         asyncio.run(_serve(node))
 
 

@@ -26,6 +26,7 @@ from ..version import find_version
 from .api.auth.access import AdminAccess
 from .api.auth.tokens import Tokens
 from .api.base.events import EventHub, ReceiptChanged, StoreChanged, TipChanged
+from .api.base.marking import MarkingPort
 from .api.base.port import NodeStatus, PeerInfo, Registrar, StoreTrouble
 from .api.handlers.context import ApiConfig
 from .blocks.roles import producers_at
@@ -112,10 +113,11 @@ class Node:
         chain: ChainState,
         *,
         register: Registrar | None = None,
+        marking: MarkingPort | None = None,
     ) -> None:
         """Put the parts together; nothing runs yet."""
         self.config = config
-        self._register = register
+        self._register, self._marking = register, marking
         self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
         self._keys = keys
         self._store = store
@@ -163,10 +165,11 @@ class Node:
         *,
         versions: Collection[int] = SUPPORTED_VERSIONS,
         register: Registrar | None = None,
+        marking: MarkingPort | None = None,
     ) -> Iterator[Node]:
         """Open the data directory's store and chain; closed at the end of the context.
 
-        `register` makes batches of pictures that programs send to the API.
+        `register` and `marking` register the images that programs send to the API.
 
         Raises:
             StoreError: the store is in use, damaged, or of another version.
@@ -181,7 +184,7 @@ class Node:
         )
         with LmdbStore.open(config.layout.store) as store:
             chain = ChainState.open(store, genesis, policy, versions=versions)
-            yield cls(config, keys, store, chain, register=register)
+            yield cls(config, keys, store, chain, register=register, marking=marking)
 
     def _build_miner(self) -> MinerController | None:
         if self.workers is None or self._keys.mining is None:
@@ -263,6 +266,7 @@ class Node:
                 origins=frozenset(self.config.api_origins),
                 admin=AdminAccess(token=self._keys.admin_token, networks=self.config.api_admin),
                 register=self._register,
+                marking=self._marking,
                 trust_lists=self._trust_lists,
                 objects=self.config.layout.objects,
                 object_quota_bytes=self.config.uploaded_images_mib * 2**20,

@@ -1,6 +1,6 @@
 """Who signs marks, as options: a certificate with its key in a file, or with a command that has the key.
 
-Owns where the certificates of `facechain certificate new` lie, which is the default.
+The default is the trial certificate in the data directory.
 """
 
 from __future__ import annotations
@@ -14,18 +14,16 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..errors import UsageError
 from .options import gathered
 
 if TYPE_CHECKING:
     from ...media.marks.manifest import Origin
     from ...media.marks.marker import Marker, MarkOptions
+    from ...media.marks.trial_chain import TrialChain
     from ...media.marks.watermarking import Watermarks
     from ...node.settings.data_dir import DataDir
-
-CHAIN_FILE: Final = "chain.pem"
-KEY_FILE: Final = "key.pem"
-ROOT_FILE: Final = "root.pem"
 
 _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 
@@ -100,6 +98,15 @@ def open_marker(
         read_key_file=lambda path: read_private_file(path, max_bytes=marker_files.FILE_BYTES_MAX),
     ) as marker:
         yield marker
+
+
+def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
+    """Make a trial certificate the default of a data directory."""
+    from ...node.keys.private_files import create_private_file, make_private_directory
+
+    make_private_directory(data_dir.certificate)
+    for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):
+        create_private_file(data_dir.certificate / file, content)
 
 
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import click
 
 from ...media.marks.marker_files import read_pem
-from ..common.marking import CHAIN_FILE, KEY_FILE, ROOT_FILE
+from ...node.settings.data_dir import CHAIN_FILE, ROOT_FILE
+from ..common.marking import write_trial_certificate
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, facts, say
 
@@ -36,7 +37,6 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     authority of the C2PA trust list.
     """
     from ...media.marks.trial_chain import make_trial_chain
-    from ...node.keys.private_files import create_private_file, make_private_directory
 
     folder = data_dir.certificate
     if (folder / CHAIN_FILE).exists():
@@ -45,9 +45,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
         made = make_trial_chain(name, days=days)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="NAME") from error
-    make_private_directory(folder)
-    for file, content in ((KEY_FILE, made.key), (ROOT_FILE, made.root), (CHAIN_FILE, made.certificates)):
-        create_private_file(folder / file, content)
+    write_trial_certificate(data_dir, made)
     told = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
     emit(told, as_json=as_json, lines=facts(told.items()))
     say(

@@ -89,14 +89,18 @@ def start(*, config: Path | None, passphrase_file: Path | None, print_config: bo
 
 def _run(config: NodeConfig, passphrases: Passphrases) -> None:
     from ...node.node_logs import start_logging
-    from ...node.registrar import register
+    from ...node.registrar import MarkingClients, register
     from ...node.run import run_node
 
     config.layout.create()
     genesis = _genesis(config)
     keys = _keys(config, passphrases)
+    marking = MarkingClients(config, genesis.network_id)
+    if config.mark_certificate or config.mark_certificate_key:
+        marking.check_certificate()
     start_logging(config.layout.log_file, level=config.log_level, as_json=config.log_json)
-    run_node(config, genesis, keys, register=register)
+    marking.warn_of_backlog()
+    run_node(config, genesis, keys, register=register, marking=marking)
 
 
 def _genesis(config: NodeConfig) -> Genesis:

@@ -409,5 +409,9 @@ def _explain(network: TrialNetwork, *, keep: bool) -> None:
     say(
         f"  export FACECHAIN_API={network.nodes[0].url} FACECHAIN_DATA_DIR={shlex.quote(str(record.wallet.root))}"
     )
+    say("mark and register an image with:")
+    say(f"  export TOKEN=$(cat {shlex.quote(str(record.signing_token_file))})")
+    say("""  curl --fail -H "Authorization: Bearer $TOKEN" -H 'Content-Type: image/png' \\""")
+    say('    --data-binary @image.png -o marked.png "$FACECHAIN_API/v1/marked-images?model=NAME"')
     say(f"keys: {', '.join(WALLET_KEYS)}; logs: {record.root}/{NODE_PREFIX}*/{record.wallet.log_file.name}")
     say(f"end it with: facechain testnet down{folder}" if keep else "end it with Ctrl-C")

@@ -28,7 +28,9 @@ ADMINISTRATOR: Final = "admin"
 PRODUCER: Final = "producer"
 SUBMITTER: Final = "submitter"
 WALLET_KEYS: Final = (ADMINISTRATOR, PRODUCER, SUBMITTER)
-
+SIGNING_TOKEN: Final = "testnet"  # noqa: S105 - the name of a token
+CERTIFICATE_NAME: Final = "facechain test network"
+CERTIFICATE_DAYS: Final = 365
 
 OWN_LINKS_ONLY: Final = "max_outbound = 0\n"
 """Settings of a node that connects to nobody but the peers it is told of."""
@@ -73,6 +75,7 @@ def found_testnet(
     )
     _claim(record)
     _write(record, GenesisDocument.of(genesis), keys, sealing)
+    _prepare_marking(record, keys[SUBMITTER])
     if topology.is_fixed:
         for name in names:
             record.data_dir(name).config_file.write_text(OWN_LINKS_ONLY, encoding="utf-8")
@@ -162,3 +165,20 @@ def _write(
         layout.tokens.symlink_to(Path("..", wallet.root.name, wallet.tokens.name))
         if node.name in sealing:
             Keystore(layout.keys).add(PRODUCER, sealing[node.name], None)
+
+
+def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
+    """Give every node one trial certificate, and the person a token that signs.
+
+    The wallet gets no certificate, so that `certificate new` can make the person's own there.
+    """
+    from ...media.marks.trial_chain import make_trial_chain
+    from ...node.api.auth.tokens import Scope, Tokens
+    from ...node.keys.private_files import create_private_file
+    from ..common.marking import write_trial_certificate
+
+    certificate = make_trial_chain(CERTIFICATE_NAME, days=CERTIFICATE_DAYS)
+    for name in record.nodes:
+        write_trial_certificate(record.data_dir(name), certificate)
+    token = Tokens(record.wallet.tokens).add(SIGNING_TOKEN, Scope.SUBMIT, key)
+    create_private_file(record.signing_token_file, f"{token}\n".encode())

@@ -127,6 +127,11 @@ class NetworkRecord:
         return self.root / name / OUTPUT_FILE
 
     @property
+    def signing_token_file(self) -> Path:
+        """A token with which every node marks and registers images under the submitter's key."""
+        return self.wallet.root / "signing-token"
+
+    @property
     def witness_file(self) -> Path:
         """What the witness printed."""
         return self.wallet.root / WITNESS_FILE

@@ -197,6 +197,7 @@ def as_json(record: NetworkRecord, views: Sequence[NodeView], branches: Sequence
         "network_id": record.network_id.hex(),
         "genesis": str(record.genesis_file),
         "wallet": str(record.wallet.root),
+        "signing_token_file": str(record.signing_token_file),
         "namespaces": record.lan is not None,
         "groups": [list(group) for group in record.groups],
         "tips": len({view.tip for view in views if view.tip is not None}),

@@ -479,6 +479,9 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             registration=maybe(_REGISTERED_IMAGE), match=maybe(_MATCH),
             file=record(manifest={"type": "object"}, source_field=maybe(TEXT), labels=some(record(tool=TEXT, field=TEXT))),
         ),
+        "get_marked_image": record(
+            handle=HEX, level=TEXT, batch=maybe(HEX), record=maybe(NUMBER), height=maybe(NUMBER), confirmations=NUMBER,
+        ),
         "put_object": record(hash=HEX, size_bytes=NUMBER),
         "post_objects": record(kept=NUMBER, known=NUMBER),
         "get_algorithms": record(watermarks=some(record(alg=TEXT)), fingerprints=some(record(alg=TEXT))),

@@ -10,6 +10,7 @@ from ...consensus.kinds import Role
 from .answers import ANSWERS, COMPONENTS
 from .base.problems import PROBLEM_MEDIA_TYPE
 from .base.route import Access, Query, Route
+from .base.schemas import TEXT
 from .routes import JSON, ROUTES
 
 OPENAPI_VERSION: Final = "3.1.0"
@@ -143,7 +144,10 @@ def _good(status: int, route: Route) -> dict[str, Any]:
     content: dict[str, Any] = {
         media: {"schema": schema} if media == JSON and schema else {} for media in route.answers
     }
-    return {"description": HTTPStatus(status).phrase, "content": content}
+    headers = {name: {"description": about, "schema": TEXT} for name, about in (route.headers or {}).items()}
+    return {"description": HTTPStatus(status).phrase, "content": content} | (
+        {"headers": headers} if headers else {}
+    )
 
 
 def _bad(status: int) -> dict[str, Any]:

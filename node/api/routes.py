@@ -20,6 +20,7 @@ from .base.limits import (
 )
 from .base.route import Access, Handler, Query, Route
 from .handlers import image_handlers as images
+from .handlers import marked_images as marked
 from .handlers import object_handlers as many
 from .handlers import peer_handlers as peers
 from .handlers import proof_handlers as proofs
@@ -298,6 +299,26 @@ ROUTES: Final[tuple[Route, ...]] = (
         takes=images.TAKEN,
         statuses=(200, 202),
         errors=(403, 408, 409, 413, 415, 422, 429),
+    ),
+    Route(
+        method="POST",
+        path=marked.PATH,
+        handler=marked.post_marked_images,
+        summary="Mark an image and register it under the key of the token; answers with the marked file",
+        access=Access.WRITE,
+        query=marked.PARAMETERS,
+        takes=marked.TAKEN,
+        answers=("image/*",),
+        headers=marked.HEADERS,
+        errors=(403, 408, 413, 415, 429, 501),
+    ),
+    _get(
+        f"{marked.PATH}/{{hash}}",
+        marked.get_marked_image,
+        "The receipt of an image that was marked with the key of the token, by its file hash",
+        access=Access.WRITE,
+        query=(marked.WAIT,),
+        errors=(403, 404, 501),
     ),
     _get(
         "/v1/objects/{hash}",

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from ..wire.handshake import PROTOCOL_VERSIONS
 from ..wire.limits import MAX_HTTP_BODY_BYTES
-from .data_dir import DataDir, default_data_dir
+from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
 from .kinds import (
     BUCKET,
     CHAINWORK,
@@ -33,6 +33,7 @@ from .kinds import (
     PATH,
     PATTERN,
     PINNED,
+    URL,
     Endpoint,
     Kind,
     PeerPattern,
@@ -181,6 +182,13 @@ class NodeConfig:
     c2pa_tsa_trust: Path | None = _setting(
         None, PATH, "a PEM file of authorities that are trusted for C2PA time stamps only"
     )
+    mark_certificate: Path | None = _setting(
+        None, PATH, "PEM file of the certificates that sign marked images; default: certificate/chain.pem"
+    )
+    mark_certificate_key: Path | None = _setting(
+        None, PATH, "private key of that certificate, with mode 0600; default: certificate/key.pem"
+    )
+    mark_time_stamp: str | None = _setting(None, URL, "RFC 3161 authority that stamps each marked image")
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"
     )
@@ -195,6 +203,12 @@ class NodeConfig:
     def genesis_file(self) -> Path:
         """The genesis file, named or default."""
         return self.genesis or self.layout.genesis_file
+
+    @property
+    def certificate_files(self) -> tuple[Path, Path]:
+        """The files of the certificates that sign marked images and of their key, named or default."""
+        folder = self.layout.certificate
+        return self.mark_certificate or folder / CHAIN_FILE, self.mark_certificate_key or folder / KEY_FILE
 
     @property
     def token_file(self) -> Path:
@@ -262,7 +276,7 @@ def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple
 
 def render_config(config: NodeConfig) -> str:
     """Return `config` as TOML that reads back as the same settings; those without a value are comments."""
-    lines = []
+    lines: list[str] = []
     for key, setting in SETTINGS.items():
         value = getattr(config, key)
         lines += (f"# {line}" for line in textwrap.wrap(setting.metadata["about"], COMMENT_COLUMNS))

@@ -14,6 +14,10 @@ from typing import Final
 
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
+CHAIN_FILE: Final = "chain.pem"
+KEY_FILE: Final = "key.pem"
+ROOT_FILE: Final = "root.pem"
+"""The files in `DataDir.certificate`."""
 
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 

@@ -204,6 +204,13 @@ def _origin(text: str) -> str:
     return text
 
 
+def _web_address(text: str) -> str:
+    parts = urlsplit(text)
+    if parts.scheme not in {"http", "https"} or not parts.hostname:
+        raise ValueError(text)
+    return text
+
+
 def _bucket(text: str) -> str:
     """Take an S3 URL without credentials or options, since it appears in logs."""
     if not re.fullmatch(r"s3://[A-Za-z0-9][\w.-]*(/[\w.=-]+)*/?", text, re.ASCII):
@@ -224,6 +231,7 @@ ENDPOINT: Final = parsed("HOST:PORT", Endpoint.parse)
 PINNED: Final = parsed("HEIGHT:HASH (64 hex digits)", PinnedBlock.parse)
 PATTERN: Final = parsed("an address, a network or a node key of 64 hex digits", PeerPattern.parse)
 ORIGIN: Final = parsed("an origin such as https://museum.example, or *", _origin)
+URL: Final = parsed("a URL of http or https", _web_address)
 BUCKET: Final = parsed("a URL such as s3://bucket/prefix", _bucket)
 CHAINWORK: Final = Kind(
     expected="a hexadecimal number of at most 64 digits",

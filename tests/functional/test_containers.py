@@ -7,18 +7,23 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import pytest
 import yaml
 
 from facechain.cli.errors import ExitCode
 from facechain.cli.main import COMMANDS, load
+from facechain.consensus.kinds import Role
+from facechain.media.marks.reading import read_marks
 from facechain.node.api.auth.token import load_or_create_token
+from facechain.node.api.auth.tokens import Tokens
 from facechain.node.api.middleware import OPEN_PATHS
 from facechain.node.settings.config import load_config
 from facechain.node.settings.genesis_file import read_genesis
 from support.api_thread import ApiThread
+from support.node_processes import NodeProcess
+from support.pictures import make_picture
 
 DOCKER = Path(__file__).resolve().parents[2] / "docker"
 NODES = ("validator1", "validator2", "validator3", "producer")
@@ -64,22 +69,23 @@ def test_producer_mines_with_the_key_that_is_handed_to_it(compose: dict[str, Any
     assert compose["services"]["producer"]["image"] == "facechain:producer"
 
 
-def found(network: Path, nodes: Path) -> None:
+def found(network: Path, nodes: Path) -> str:
     search = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    subprocess.run(
+    return subprocess.run(
         ["sh", str(DOCKER / "found.sh"), str(network), str(nodes), *NODES],
         check=True,
         capture_output=True,
         env={**os.environ, "PATH": search},
-    )
+        text=True,
+    ).stdout
 
 
 def test_founding_twice_keeps_the_network(tmp_path: Path) -> None:
     network, nodes = tmp_path / "network", tmp_path / "nodes"
     network.mkdir()
-    found(network, nodes)
+    shown = found(network, nodes).split()[-1]
     first = read_genesis(network / "genesis.json")
-    found(network, nodes)
+    assert found(network, nodes).split()[-1] == shown == (nodes / "witness/signing-token").read_text().strip()
     for name in NODES:
         assert read_genesis(nodes / name / "genesis.json") == first
     keys = {path.relative_to(nodes) for path in nodes.glob("*/keys/*")}
@@ -87,6 +93,16 @@ def test_founding_twice_keeps_the_network(tmp_path: Path) -> None:
     assert all((nodes / key).stat().st_mode & 0o777 == 0o600 for key in keys)
     tokens = [load_or_create_token(nodes / name / "api-token") for name in (NODES[0], "witness")]
     assert tokens[0] == tokens[1]
+    submitters = {grant.subject for grant in first.grants if grant.role is Role.SUBMITTER}
+    assert {Tokens(nodes / name / "tokens").signer(f"Bearer {shown}").public for name in NODES} == submitters
+    with NodeProcess(nodes / NODES[0], network / "genesis.json") as node:
+        request = Request(
+            f"{node.api}/v1/marked-images?model=trial&watermark=false",
+            make_picture(1).data,
+            {"Authorization": f"Bearer {shown}", "Content-Type": "image/png"},
+        )
+        with urlopen(request) as answer:
+            assert read_marks(answer.read())["manifest"]["signer"] == "facechain trial network"
 
 
 def test_the_witness_has_a_command_that_is_understood(compose: dict[str, Any]) -> None:

@@ -1,5 +1,6 @@
 """docker/nginx.conf, run by a real nginx in front of a real node."""
 
+import hashlib
 import io
 import shutil
 import socket
@@ -18,6 +19,7 @@ from facechain.cli.testnet.founding import found_testnet
 from facechain.node.wire.limits import MAX_HTTP_BODY_BYTES
 from support.deadline import wait_until
 from support.node_processes import NodeProcess
+from support.portrait import make_portrait, picture_of
 from support.ports import free_ports
 
 CONFIG = (Path(__file__).parents[2] / "docker" / "nginx.conf").read_text("utf-8")
@@ -77,6 +79,17 @@ def test_a_generated_image_of_full_size_is_checked(visitor: HTTPSConnection) -> 
     with visitor.getresponse() as answer:
         assert answer.status == 200
         assert b"data-finding" in answer.read()
+
+
+def test_an_image_is_marked_through_the_proxy(proxy: tuple[str, Path], visitor: HTTPSConnection) -> None:
+    token = (proxy[1].parent / "network/wallet/signing-token").read_text().strip()
+    file = io.BytesIO()
+    picture_of(make_portrait(512)).save(file, "PNG")
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "image/png"}
+    visitor.request("POST", "/v1/marked-images?model=sdxl", file.getvalue(), headers)
+    with visitor.getresponse() as answer:
+        assert answer.status == 200
+        assert hashlib.sha256(answer.read()).hexdigest() == answer.headers["Facechain-File-Hash"]
 
 
 def test_the_proxy_takes_requests_as_large_as_the_node_does() -> None:

@@ -90,6 +90,10 @@ STATEMENTS_PER_REQUEST_MAX: Final = 256
 REGISTRATIONS_MAX: Final = 4
 """Batches that are made of received pictures at a time: reading them takes the processor."""
 
+CONFIRMATIONS_AWAITED_MAX: Final = 100
+RECEIPT_WAIT_SECONDS: Final = 30.0
+"""How long a request for the receipt of a marked image waits for its confirmations."""
+
 OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
 """One uploaded image, unless `max_image_mib` is set."""
 

@@ -55,6 +55,14 @@ def query_uint(
     return value
 
 
+def query_flag(request: web.Request, name: str, *, default: bool) -> bool:
+    """Read `true` or `false` from the query string, `default` when it is not there."""
+    text = request.query.get(name)
+    if text not in {None, "true", "false"}:
+        raise bad_request(name, expected="true or false", got=str(text)[:80])
+    return default if text is None else text == "true"
+
+
 def check_query_names(request: web.Request, known: Sequence[str]) -> None:
     """ApiProblem 400 if the query string has another parameter than these, or one of them twice."""
     for name in request.query:

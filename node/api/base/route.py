@@ -51,6 +51,8 @@ class Route:
     query: tuple[Query, ...] = ()
     answers: tuple[str, ...] = ("application/json",)
     """Media types of a good answer."""
+    headers: Mapping[str, str] | None = None
+    """What the headers of a good answer mean, by name."""
     takes: tuple[str, ...] = ()
     """Media types of the request's body."""
     fields: Mapping[str, Mapping[str, object]] | None = None

@@ -34,6 +34,7 @@ from ..base.limits import (
     REQUESTS_MAX,
 )
 from ..base.manifest_index import ManifestIndex
+from ..base.marking import MarkingPort
 from ..base.objects import ObjectFolder
 from ..base.port import NodePort, Registrar
 from ..base.problems import STATEMENT_NOT_FOUND, ApiProblem
@@ -83,6 +84,8 @@ class ApiConfig:
     """Who may change whom the node talks to; nobody by default."""
     register: Registrar | None = None
     """Makes batches of pictures that come without a statement; without it none are taken."""
+    marking: MarkingPort | None = None
+    """Marks and registers single images; the server closes it before it stops listening."""
     trust_lists: TrustLists = NO_TRUST
     """Whose signatures on the manifests of uploads are trusted."""
     objects: Path | None = None

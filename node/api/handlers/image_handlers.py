@@ -11,6 +11,7 @@ from aiohttp import web
 
 from ....media.pixels.image import MEDIA_TYPES
 from ..base.limits import REGISTRATIONS_MAX, RETRY_AFTER_SECONDS
+from ..base.marking import Sender
 from ..base.parameters import check_media_type, read_body
 from ..base.problems import ApiProblem
 from .context import context_of
@@ -24,15 +25,9 @@ async def post_images(request: web.Request) -> web.Response:
     """Register an image, or those of a zip archive, under the key that the token signs with."""
     context = context_of(request)
     check_media_type(request, *TAKEN)
-    key = context.config.tokens.signer(request.headers.get("Authorization", ""))
-    register = context.config.register
-    if key is None or register is None:
-        raise ApiProblem(
-            403,
-            "no-signer",
-            "expected a token that signs with a ledger key, got another one; "
-            "the operator makes one with: facechain node token new NAME --key KEY",
-        )
+    sender, register = sender_of(request), context.config.register
+    if register is None:
+        raise _no_signer()
     if context.load.registrations >= REGISTRATIONS_MAX:
         raise ApiProblem(
             503,
@@ -44,10 +39,28 @@ async def post_images(request: web.Request) -> web.Response:
     try:
         body = await read_body(request, context.config.read_body_seconds)
         async with context.uploads.alone_if_large(body):
-            receipt = await register(body, key=key, api=_own_address(request), token=context.config.token)
+            receipt = await register(body, key=sender.key, api=sender.api, token=sender.token)
     finally:
         context.load.registrations -= 1
     return web.json_response(receipt, status=200 if receipt["resubmission"] else 202)
+
+
+def sender_of(request: web.Request) -> Sender:
+    """Return the key that a request's token signs with; ApiProblem 403 if it has none."""
+    config = context_of(request).config
+    key = config.tokens.signer(request.headers.get("Authorization", ""))
+    if key is None:
+        raise _no_signer()
+    return Sender(key=key, api=_own_address(request), token=config.token)
+
+
+def _no_signer() -> ApiProblem:
+    return ApiProblem(
+        403,
+        "no-signer",
+        "this route needs a token that signs with a ledger key; "
+        "the operator makes one with: facechain node token new NAME --key KEY",
+    )
 
 
 def _own_address(request: web.Request) -> str:

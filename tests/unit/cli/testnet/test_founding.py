@@ -62,7 +62,9 @@ def test_every_node_takes_the_named_tokens_of_the_wallet(tmp_path: Path) -> None
 def test_keys_are_for_their_owner_only(tmp_path: Path) -> None:
     record = found_testnet(tmp_path / "net", count=2, mines=True)
     secrets = [*record.root.rglob("*.pem"), *record.root.rglob("api-token")]
-    assert len(secrets) == len(WALLET_KEYS) + 1 + 3
+    secrets.append(record.signing_token_file)
+    certificate_files = 3 * len(record.nodes)
+    assert len(secrets) == len(WALLET_KEYS) + 1 + 3 + certificate_files + 1
     for path in secrets:
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     for folder in (record.root, *record.root.rglob("keys")):

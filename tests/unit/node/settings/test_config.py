@@ -82,6 +82,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deep_reorg = 3
         c2pa_trust = "signers.pem"
         c2pa_tsa_trust = "/stamps.pem"
+        mark_certificate = "/chain.pem"
+        mark_certificate_key = "/key.pem"
+        mark_time_stamp = "https://tsa.example/stamp"
         allow = ["10.0.0.0/8"]
         deny = ["{HASH}"]
         wire_version = 1
@@ -119,6 +122,9 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deep_reorg=3,
         c2pa_trust=tmp_path / "etc" / "signers.pem",
         c2pa_tsa_trust=Path("/stamps.pem"),
+        mark_certificate=Path("/chain.pem"),
+        mark_certificate_key=Path("/key.pem"),
+        mark_time_stamp="https://tsa.example/stamp",
         allow=(PeerPattern(network=IPv4Network("10.0.0.0/8")),),
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,

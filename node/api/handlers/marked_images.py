@@ -1,0 +1,130 @@
+"""The handlers that mark an image for a generator service, and tell how far its registration has come.
+
+Owns who may ask, the parameters and the headers of the answer. Marking and registering are the `MarkingPort`'s.
+"""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from typing import Final
+
+from aiohttp import web
+
+from ....consensus.kinds import PERMISSIONS, Kind
+from ....media.errors import MarkError
+from ....media.marks.model import Model
+from ....media.pixels.image import MEDIA_TYPES
+from ..base.limits import CONFIRMATIONS_AWAITED_MAX
+from ..base.marking import MarkChoices, MarkingPort, Sender
+from ..base.parameters import check_media_type, path_hash, query_flag, query_uint, read_body, read_hash
+from ..base.problems import ApiProblem, bad_request
+from ..base.route import Query
+from .context import ApiContext, context_of
+from .image_handlers import sender_of
+
+PATH: Final = "/v1/marked-images"
+TAKEN: Final = (*MEDIA_TYPES, "application/octet-stream")
+NOTES_CHARACTERS_MAX: Final = 500
+"""Proxies limit the headers of an answer, nginx to 4 KiB."""
+
+_FLAG: Final = "^(true|false)$"
+PARAMETERS: Final = (
+    Query(name="model", about="name of the model that generated the image; it becomes public", required=True),
+    Query(name="model_version", about="the model's version"),
+    Query(name="model_weights", about="SHA-256 of the model's weights", pattern="^[0-9a-fA-F]{64}$"),
+    Query(name="publish", about="whether every node serves the file; default: false", pattern=_FLAG),
+    Query(name="perceptual_hash", about="whether the chain gets it; default: true", pattern=_FLAG),
+    Query(name="watermark", about="whether the image gets one; default: true", pattern=_FLAG),
+    Query(name="remove_prompts", about="whether prompts are removed; default: false", pattern=_FLAG),
+    Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
+)
+WAIT: Final = Query(name="wait", about="confirmations to wait for", maximum=CONFIRMATIONS_AWAITED_MAX)
+HEADERS: Final = {
+    "Facechain-Receipt": "path of the registration's receipt",
+    "Facechain-File-Hash": "SHA-256 of the marked file",
+    "Facechain-Pixel-Hash": "hash of its pixels",
+    "Facechain-Notes": "what could not be kept, as a JSON string; only if there is something",
+}
+
+
+async def post_marked_images(request: web.Request) -> web.Response:
+    """Answer with the marked file once its registration is on this node's disk."""
+    context, sender = context_of(request), sender_of(request)
+    marking, choices = _marking(context), _choices(request)
+    check_media_type(request, *TAKEN)
+    await _check_may_register(context, sender)
+    body = await read_body(request, context.config.read_body_seconds)
+    async with context.uploads.turn(body):
+        marked = await marking.mark(body, choices, sender)
+    headers = {
+        "Facechain-Receipt": f"{PATH}/{marked.file_hash.hex()}",
+        "Facechain-File-Hash": marked.file_hash.hex(),
+        "Facechain-Pixel-Hash": marked.pixel_hash.hex(),
+    }
+    if marked.notes:
+        headers["Facechain-Notes"] = json.dumps(
+            textwrap.shorten(" ".join(marked.notes), NOTES_CHARACTERS_MAX)
+        )
+    return web.Response(body=marked.data, content_type=marked.media_type, headers=headers)
+
+
+async def get_marked_image(request: web.Request) -> web.Response:
+    """Answer with the receipt of a file that the token's key has marked."""
+    sender, file_hash = sender_of(request), path_hash(request, "hash")
+    wait = query_uint(request, "wait", 0, maximum=CONFIRMATIONS_AWAITED_MAX)
+    return web.json_response(await _marking(context_of(request)).receipt(file_hash, sender, wait=wait))
+
+
+def _marking(context: ApiContext) -> MarkingPort:
+    if context.config.marking is None:
+        raise ApiProblem(501, "marking-unavailable", "this node was started without the means to mark images")
+    return context.config.marking
+
+
+def _choices(request: web.Request) -> MarkChoices:
+    from ....media.marks.marker import MarkOptions  # noqa: PLC0415
+    from ....media.marks.source_field import SourceType  # noqa: PLC0415
+
+    source = request.query.get("source_type")
+    if source is not None and source not in tuple(SourceType):
+        raise bad_request("source_type", expected=" or ".join(SourceType), got=source[:80])
+    choices = MarkChoices(
+        model=_model(request),
+        publish=query_flag(request, "publish", default=False),
+        perceptual_hash=query_flag(request, "perceptual_hash", default=True),
+        watermark=query_flag(request, "watermark", default=True),
+        options=MarkOptions(
+            source_type=None if source is None else SourceType(source),
+            remove_prompts=query_flag(request, "remove_prompts", default=False),
+        ),
+    )
+    if choices.publish and not choices.perceptual_hash:
+        raise ApiProblem(400, "bad-request", "publish=true cannot be combined with perceptual_hash=false")
+    return choices
+
+
+def _model(request: web.Request) -> Model:
+    name, version, weights = map(request.query.get, ("model", "model_version", "model_weights"))
+    if name is None:
+        raise ApiProblem(400, "bad-request", "the model's name is missing; add ?model=NAME", expected="model")
+    try:
+        return Model(
+            name=name,
+            version=version,
+            weights=None if weights is None else read_hash(weights, "model_weights"),
+        )
+    except MarkError as error:
+        raise ApiProblem(400, "bad-request", str(error), expected=error.expected, got=error.got) from error
+
+
+async def _check_may_register(context: ApiContext, sender: Sender) -> None:
+    """Refuse a key without a role now: the chain would refuse it only after the customer has the file."""
+    public = sender.key.public
+    roles = await context.reader.view(lambda snapshot: snapshot.state.roles_at(public, snapshot.height + 1))
+    if not any(role in roles for role in PERMISSIONS[Kind.IMAGE_BATCH]):
+        raise ApiProblem(
+            403,
+            "unauthorized-author",
+            f"the token's key {public.hex()} may not register images; an administrator can grant it the role submitter",
+        )
