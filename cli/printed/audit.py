@@ -316,8 +316,8 @@ def _stage_facts(stage: Stage) -> str:
         return privacy_line(stage)
     name = model_label(stage.name, version_in(stage))
     details = [f"{key} {value}" for key, value in stage.details if key != VERSION_DETAIL]
-    if stage.stage_type is StageType.TRAINING and not details and any(stage.artifact):
-        details = [f"weights {stage.artifact.hex()}"]
+    if stage.stage_type is StageType.TRAINING and not stage.inputs and any(stage.artifact):
+        details.insert(0, f"weights {stage.artifact.hex()}")
     return f"{name} ({', '.join(details)})" if details else name
 
 

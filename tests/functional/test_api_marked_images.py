@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import urllib.error
 import urllib.request
 from collections.abc import AsyncIterator, Iterator
@@ -236,6 +237,10 @@ async def test_a_node_without_a_certificate_says_so_and_marks_once_it_has_one(tm
         assert (status, code) == (501, "marking-unavailable")
         assert "facechain certificate new" in message
         write_trial_certificate(NodeConfig(data_dir=tmp_path).layout, chain())
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setitem(sys.modules, "c2pa", None)
+            status, _, message = await refusal(served, token, "model=a&watermark=false")
+        assert (status, "install facechain-node[c2pa]" in message) == (501, True)
         (tmp_path / "certificate/key.pem").chmod(0o644)
         status, _, message = await refusal(served, token, "model=a&watermark=false")
         assert (status, str(tmp_path) in message) == (501, False)
