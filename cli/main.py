@@ -87,6 +87,11 @@ COMMANDS: Final = {
         target="cli.registry.retract:retract",
         summary="Withdraw a batch, one image of it, or a stage.",
     ),
+    "erase": Entry(
+        section=_PROOF,
+        target="cli.registry.erase:erase",
+        summary="Delete the files of an image or a batch on all nodes.",
+    ),
     "headers": Entry(
         section=_PROOF,
         target="cli.registry.headers:headers",

@@ -29,6 +29,8 @@ from .api.storage_upkeep import maintain_bucket
 from .api.stray_uploads import sweep_uploads
 from .explorer.frame import lost_as_page
 from .explorer.pages import add_pages
+from .explorer.thumbnails import THUMBNAILS
+from .pictures.withheld import WithheldFiles
 from .proofs.absence import AbsenceProver
 from .proofs.links import LinkProver
 from .proofs.proof_files import ProofFiles
@@ -104,6 +106,16 @@ def _admit(server: web.Server, context: ApiContext) -> asyncio.Protocol:
     return server()
 
 
+def _forget_when_erased(context: ApiContext, application: web.Application) -> None:
+    """Have the thumbnails and the index rows of erased files removed with them."""
+    folders, loop = context.config.images, asyncio.get_running_loop()
+    if folders is not None and context.manifests is not None:
+        folders.on_erased.append(context.manifests.forget)
+    if folders is not None and THUMBNAILS in application:
+        forget = application[THUMBNAILS].forget
+        folders.on_erased.append(lambda digests: loop.call_soon_threadsafe(forget, digests))
+
+
 class ApiServer:
     """See the module's text."""
 
@@ -144,7 +156,7 @@ class ApiServer:
                 config.objects,
                 quota_bytes=config.object_quota_bytes,
                 fetched=None if config.images is None else config.images.fetched,
-                hidden=None if config.images is None else config.images.hidden,
+                hidden=WithheldFiles(self._node.chain) if config.images is None else config.images.hidden,
                 files=None if config.images is None else config.images.uploaded,
                 max_file_bytes=config.object_bytes_max,
             )
@@ -159,8 +171,10 @@ class ApiServer:
             proofs=ProofFiles(links, reader.batches),
             absence=AbsenceProver(links),
         )
+        application = create_application(self._context)
+        _forget_when_erased(self._context, application)
         self._runner = web.AppRunner(
-            create_application(self._context),
+            application,
             access_log=None,
             auto_decompress=False,
             keepalive_timeout=config.idle_seconds,

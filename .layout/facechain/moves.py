@@ -191,7 +191,6 @@ MOVED: Final[dict[str, str]] = {
     "node.api.limits": "node.api.base.limits",
     "node.api.manifest_index": "node.api.base.manifest_index",
     "node.api.metrics": "node.api.handlers.metrics",
-    "node.api.object_handlers": "node.api.handlers.object_handlers",
     "node.api.objects": "node.api.base.objects",
     "node.api.parameters": "node.api.base.parameters",
     "node.api.peer_handlers": "node.api.handlers.peer_handlers",
@@ -329,6 +328,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
         "cli.production.privacy_report",
     ),
     "cli.role_proof": ("cli.printed.role_proof", "node.client.auditing.role_proof"),
+    "node.api.object_handlers": ("node.api.handlers.object_handlers", "node.api.handlers.accepted_files"),
     "consensus.detection": (
         "media.verdict.file_signals",
         "media.verdict.released",

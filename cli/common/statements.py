@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ...node.client.submitting.authoring import Author, known_network
+from .hexadecimal import hash_unless_file
 from .keyring import open_key
 from .output import emit, facts
 from .submitting import bars
@@ -14,8 +16,16 @@ if TYPE_CHECKING:
     from ...consensus.kinds import Kind
     from ...consensus.payloads import AnyPayload
     from ...node.client.base.answers import StatementStatus
+    from ...node.client.submitting.targets import Target
     from ...node.settings.data_dir import DataDir
     from .keyring import Passphrases
+
+
+def read_target(text: str) -> Target:
+    """Read an argument that is an id, a hash or the path of an image."""
+    from ...node.client.auditing import asked
+
+    return asked.read_target(hash_unless_file(text) or Path(text))
 
 
 def receipt_json(status: StatementStatus) -> dict[str, Any]:

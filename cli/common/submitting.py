@@ -55,6 +55,7 @@ def submit_batch_folder(
     wait: int = 0,
     private: bool = False,
     encrypt: bool = False,
+    unpublished: bool = False,
     with_objects: bool = True,
     skip_damaged: bool = False,
     model: Model | None = None,
@@ -87,6 +88,7 @@ def submit_batch_folder(
                 wait=wait,
                 private=private,
                 encrypt=encrypt,
+                unpublished=unpublished,
                 upload=with_objects,
                 model=model,
             ),
@@ -99,7 +101,7 @@ def submit_batch_folder(
 
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
-    """Read a batch, and say which files are not in it and which watermarks will not lead to it."""
+    """Read a batch, and say which files are not in it."""
     from ...media.files.finder import LeftOut
     from ...node.client.batch.folder import read_batch
 
@@ -109,8 +111,6 @@ def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchF
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
-    for warning in folder.warnings:
-        say(f"warning: {warning}")
     return folder
 
 
@@ -152,6 +152,13 @@ def _run(
     from ...node.client.submitting.delivery import kept_in_outbox
     from ...node.client.submitting.sequence import Submitter
 
+    warned: set[str] = set()
+
+    def warn(warning: str) -> None:
+        if warning not in warned:
+            warned.add(warning)
+            say(f"warning: {warning}")
+
     def open_author() -> LedgerKey:
         if not key:
             raise UsageError(
@@ -173,10 +180,13 @@ def _run(
             timeout_seconds=target.timeout,
             on_progress=progress,
             on_failure=report_failure,
+            on_warning=warn,
         )
         return task(submitter)
 
     receipt = ask_node(target.api, target.data_dir, run)
+    for warning in receipt.warnings:
+        warn(warning)
     on_receipt(receipt)
     return receipt
 

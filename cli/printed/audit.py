@@ -37,7 +37,7 @@ def headline(audit: Audit) -> str:
     """Return the one sentence that matters."""
     if audit.judgement is None:
         return HEADLINES[audit.result]
-    return audit.judgement.headline
+    return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
@@ -78,6 +78,8 @@ def audit_json(audit: Audit) -> dict[str, Any]:
         "searched": None if search is None else search.facts(),
         "confirmed": None if match is None else match["confirmed"],
         "match": match,
+        "erased": audit.erased_by is not None,
+        "erased_by": None if audit.erased_by is None else audit.erased_by.hex(),
         "claims": [claim_json(claim) for claim in audit.claims],
     }
 
@@ -133,6 +135,7 @@ def story_json(story: Story) -> dict[str, Any]:
         "width": story.header.width,
         "height_pixels": story.header.height,
         "public": story.header.public,
+        "publication": story.publication.value,
         "time": {
             "not_before_ms": story.not_before_ms,
             "not_after_ms": story.not_after_ms,
@@ -197,7 +200,8 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
         return lines
     if claim.story is not None:
         trust = "trusted" if audit.network_trusted else f"by its own word: name it with {trust_option}"
-        lines += ["", *facts((*_story_rows(claim.story, trust=trust), *_voucher_row(claim)))]
+        rows = (*_story_rows(claim.story, trust=trust), *_file_row(audit, claim.story), *_voucher_row(claim))
+        lines += ["", *facts(rows)]
     lines += ["", *verdict_lines(claim.verdict)]
     others = [item for item in audit.claims if item is not claim]
     if others:
@@ -249,6 +253,18 @@ def _claim_row(claim: Claim) -> tuple[str, str, str]:
         return "", "", f"failed: {failure.name}" if failure else ""
     author = f"{story.author.hex()} {story.author_name or ''}".rstrip()
     return author, str(story.height), "" if claim.judged is None else claim.judged.result.value
+
+
+def _file_row(audit: Audit, story: Story) -> Iterator[tuple[str, object]]:
+    from ...consensus.publication import Publication
+
+    if (key := audit.erased_by) is not None:
+        yield (
+            "file",
+            f"erased at the request of {'its author' if key == story.author else f'key {key.hex()}'}",
+        )
+    elif story.publication is Publication.UNPUBLISHED:
+        yield "file", "not published"
 
 
 def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:

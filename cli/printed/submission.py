@@ -21,6 +21,8 @@ def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
     ]
     skipped = receipt.objects.get("skipped")
     rows.append(("images held by the node", f"{receipt.objects['sent']}{f' ({skipped})' if skipped else ''}"))
+    if "references" in receipt.objects:
+        rows.append(("references held by the node", receipt.objects["references"]))
     if receipt.missing:
         rows.append(("missing", ", ".join(receipt.missing)))
     table = [

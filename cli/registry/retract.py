@@ -7,19 +7,20 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.hexadecimal import read_hash
-from ..common.keyring import Passphrases
+from ..common.keyring import Passphrases, ledger_key_info
 from ..common.options import LongNameOption, examples, signing_options
-from ..common.statements import say_and_report
+from ..common.statements import read_target, say_and_report
 
 if TYPE_CHECKING:
+    from ...consensus.payloads import Retract
+    from ...node.client.base.api import NodeApi
     from ...node.settings.data_dir import DataDir
 
 
 @click.command(
     short_help="Withdraw a batch, one image of it, or a stage.",
     epilog=examples(
-        "facechain retract 9d3e…01 --reason 'shows a person' --record 17 --key alice --wait 1",
+        "facechain retract image.png --reason 'shows a person' --key alice --wait 1",
         "facechain retract 9d3e…01 --reason 'the model leaked its training data' --key alice",
     ),
 )
@@ -44,20 +45,23 @@ def retract(
     api: str,
     **sending: Any,
 ) -> None:
-    """Withdraw TARGET, the id of a batch or stage on the chain.
+    """Withdraw TARGET: an image file, its hash, or the id of a batch or stage.
 
-    Nothing disappears: whoever audits an image of it is told that it was withdrawn, and why. Its author or an
-    administrator can do it. `facechain audit` prints batch and number of an image.
+    The registration stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file.
+    Its author or an administrator can do it. To delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.kinds import Kind
     from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.retraction import draft_retraction
+    from ...node.client.submitting.retraction import draft_retraction, find_retracted
 
-    wanted, outbox = read_hash("TARGET", target), Outbox.of(data_dir)
-    payload = ask_node(
-        api, data_dir, lambda client: draft_retraction(client, outbox, wanted, record=record, reason=reason)
-    )
+    wanted, public = read_target(target), ledger_key_info(data_dir, key).public
+
+    async def draft(client: NodeApi) -> Retract:
+        named, number = await find_retracted(client, wanted, key=public, record=record)
+        return await draft_retraction(client, Outbox.of(data_dir), named, record=number, reason=reason)
+
+    payload = ask_node(api, data_dir, draft)
     say_and_report(
         "retraction",
         Kind.RETRACT,

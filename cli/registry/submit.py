@@ -33,6 +33,7 @@ from ..printed.submission import receipt_lines
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.model import Model
+    from ...node.client.batch.folder import BatchFolder
     from ...node.client.submitting.submission import SubmissionReceipt
 
 __all__ = (
@@ -52,6 +53,7 @@ __all__ = (
         "facechain submit --batch faces/ --key alice",
         "facechain submit --batch outputs/ --key alice --model sdxl --model-version 1.0",
         "facechain submit --batch batch.zip --key alice --wait 2 --json",
+        "facechain submit --batch outputs/ --key alice --unpublished",
         "facechain submit --batch faces/ --key alice --encrypt",
         "facechain submit --resume",
     )
@@ -69,7 +71,14 @@ __all__ = (
     show_envvar=True,
     help="Ledger key that signs: a name in the data directory, or the path of a key file.",
 )
-@click.option("--private", is_flag=True, help="Keep the seed and the look of the images off the chain.")
+@click.option(
+    "--unpublished",
+    is_flag=True,
+    help="Keep the files off all nodes. Copies are still found by watermark and perceptual hash.",
+)
+@click.option(
+    "--private", is_flag=True, help="As --unpublished, and keep seed and perceptual hashes off the chain."
+)
 @click.option(
     "--encrypt",
     is_flag=True,
@@ -78,7 +87,9 @@ __all__ = (
 @click.option(
     "--skip-damaged", is_flag=True, help="Go without refused images and unreadable files, and name them."
 )
-@click.option("--no-objects", is_flag=True, help="Do not upload the images to the node.")
+@click.option(
+    "--no-objects", is_flag=True, help="Upload nothing: neither files nor, with --unpublished, references."
+)
 @click.option(
     "--dry-run", cls=LongNameOption, is_flag=True, help="Read and check the batch; sign and send nothing."
 )
@@ -94,6 +105,7 @@ def submit(
     batch: Path | None,
     resume: bool,
     key: str | None,
+    unpublished: bool,
     private: bool,
     encrypt: bool,
     skip_damaged: bool,
@@ -127,9 +139,10 @@ def submit(
         _resume_all(target, wait=wait, key=key, as_json=as_json)
         return
     if dry_run:
-        _describe(
-            target, batch, private=private or encrypt, skip_damaged=skip_damaged, model=model, as_json=as_json
-        )
+        with bars() as progress:
+            folder = read_folder(batch, progress, skip_damaged=skip_damaged)
+        choices = {"private": private or encrypt, "unpublished": unpublished, "upload": not no_objects}
+        _describe(target, folder, model, **choices, as_json=as_json)
         return
     if key is None:
         raise UsageError("option --key", expected="the name of a ledger key", got="none")
@@ -140,6 +153,7 @@ def submit(
         wait=wait,
         private=private,
         encrypt=encrypt,
+        unpublished=unpublished,
         with_objects=not no_objects,
         skip_damaged=skip_damaged,
         model=model,
@@ -184,17 +198,33 @@ def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) ->
 
 
 def _describe(
-    target: Target, batch: Path, *, private: bool, skip_damaged: bool, model: Model | None, as_json: bool
+    target: Target,
+    folder: BatchFolder,
+    model: Model | None,
+    *,
+    private: bool,
+    unpublished: bool,
+    upload: bool,
+    as_json: bool,
 ) -> None:
     """Print what would be submitted."""
+    from ...node.client.batch.choices import choose
     from ...node.client.batch.named_model import with_model
     from ...node.client.submitting.submission import make_draft, records_per_part, split
 
-    with bars() as progress:
-        folder = with_model(read_folder(batch, progress, skip_damaged=skip_damaged), model)
+    folder = choose(with_model(folder, model), private=private, unpublished=unpublished, upload=upload)
+    for warning in folder.warnings:
+        say(f"warning: {warning}")
     genesis = _genesis(target)
     draft = make_draft(
-        folder, author=b"", network=genesis.network_id, key="", private=private, wait=0, with_objects=False
+        folder,
+        author=b"",
+        network=genesis.network_id,
+        key="",
+        private=private,
+        wait=0,
+        with_objects=False,
+        unpublished=unpublished,
     )
     parts = split(draft, folder.records, folder.looks, genesis.params)
     content = {
@@ -205,7 +235,8 @@ def _describe(
         "height": folder.height,
         "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in draft.sizes],
         "public": draft.public,
-        "stages": [stage.label for stage in folder.stages],
+        "publication": draft.publication.value,
+        "stages": [stage.label for stage in draft.stages],
         "model": next((stage.name for stage in folder.stages if stage.label == folder.model), folder.model),
         "parts": [len(part.payload.records) for part in parts],
         "images_per_part": records_per_part(genesis.params, public=draft.public),

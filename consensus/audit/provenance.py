@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ..kinds import StageType
+from ..kinds import Kind, StageType
 from ..params import Genesis, read_known_genesis
 from ..payloads import Attestation, Retract, RoleApproval, RoleProposal, Stage
+from ..publication import Erasure, Publication
 from ..records import Record
 from ..state import RoleEntry, StageEntry
 from ..statement import ABSENT, BatchHeader, Statement
@@ -81,6 +82,8 @@ class Story:
     """What administrators call the author."""
     block_time_ms: int = 0
     """The time in the block's header, which is the day that a sentence names."""
+    erasure_requests: tuple[bytes, ...] = ()
+    """Who asked nodes to erase this record's file; `erased_by` says whether that counts."""
 
     def stage(self, reference: bytes) -> StageFact | None:
         """Return a stage by statement id."""
@@ -100,6 +103,12 @@ class Story:
     def claimed_as(self) -> str:
         """The author's claim, as the words that follow `is` or `was registered as`."""
         return claimed_as(has_replaced_faces=self.has_replaced_faces)
+
+    @property
+    def publication(self) -> Publication:
+        """How much of its images the batch made public."""
+        details = () if self.model is None else self.model.stage.details
+        return Publication.of(public=self.header.public, model_details=details)
 
     @property
     def filter(self) -> StageFact | None:
@@ -160,6 +169,26 @@ def tell_story(evidence: Evidence) -> Story:
         batch_retractions=batch_retractions,
         author_name=_author_name(evidence, min(genesis.params.quorum, _quorum_after(evidence, genesis))),
         attested_keys=_attested_keys(evidence),
+        erasure_requests=_erasure_requests(evidence),
+    )
+
+
+def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
+    batch = evidence.batch.statement.id
+    about = {Erasure(batch=batch), Erasure(batch=batch, record=evidence.record.index)}
+    found = (item for item in _others(evidence) if item.kind is Kind.CANCEL)
+    return tuple(item.author for item in found if Erasure.read(item.decode_payload()) in about)
+
+
+def erased_by(story: Story, claims: Iterable[Story | None]) -> bytes | None:
+    """Return at whose request a story's file was erased; None if no request that counts is shown.
+
+    `claims` are the stories of all registrations of the image, the oldest first: only those of the key that registered
+    the file first count. That a signer other than this key is an administrator is the node's word.
+    """
+    same = [item for item in claims if item and item.record.file_hash == story.record.file_hash] or [story]
+    return next(
+        (key for item in same if item.author == same[0].author for key in item.erasure_requests), None
     )
 
 

@@ -29,7 +29,7 @@ from ..pixels.samples import OPAQUE, RGBA, Frame, Samples
 from ..reencoding.edits import Survival
 from ..reencoding.reencode import reencode
 from ..reencoding.written import Written
-from .facts.generator_labels import NOVELAI, holds_prompt, read_labels
+from .facts.generator_labels import NOVELAI, is_prompt_field, read_labels
 from .manifest_store import find_store
 from .stores import Store
 
@@ -100,12 +100,7 @@ class PromptRemoval:
         return any(text in data for text in self._removed)
 
     def _holds_prompt(self, key: str, text: str) -> bool:
-        name, _, value = text.partition(":")  # ComfyUI's form in EXIF
-        found = (
-            holds_prompt(key, text, self._tools)
-            or holds_prompt("UserComment", text)  # converters copy it into other fields
-            or (value.lstrip().startswith("{") and holds_prompt(name, value))
-        )
+        found = is_prompt_field(key, text, self._tools)
         if found and len(text.encode()) >= TELLING_BYTES:
             self._removed.add(text.encode())
         return found

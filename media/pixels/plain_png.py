@@ -61,6 +61,14 @@ def is_plain(data: bytes) -> bool:
     return _filtered(data) is not None
 
 
+def has_only_pixels(data: bytes) -> bool:
+    """Tell at a glance whether a file is a PNG with one chunk of pixels and no metadata. It may be damaged."""
+    if len(data) < _SHORTEST or data[:16] != _START:
+        return False
+    size, name = struct.unpack_from(">I4s", data, 33)
+    return name == b"IDAT" and data[_DATA_AT + size + 4 :] == _END
+
+
 def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
     """Return width, height and the filtered rows of a plain PNG, None of every other file."""
     if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _KIND or not data.endswith(_END):

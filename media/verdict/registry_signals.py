@@ -197,6 +197,8 @@ def _doubt(lookup: Lookup, match: Candidate) -> str:
     if match.comparison is None:
         doubt = " and carries its watermark" if match.has_watermark else ""
         doubt += ", but that image is not available for comparison"
+    elif not match.comparison.regions:  # a comparison with a reference names none
+        doubt = ", but it differs in places and may be another image"
     else:
         count = len(match.comparison.regions)
         doubt = (

@@ -7,7 +7,9 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
+from ...consensus.audit.provenance import erased_by
 from ...consensus.audit.revocation import Cause
+from ...consensus.publication import Publication
 from ..marks.facts import FileFacts, Presence
 from ..matching.chance import describe_false_match_chance
 from .file_signals import check_manifest, check_metadata
@@ -82,12 +84,27 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
     primary, notes = lookup.judgement.primary, found.notes
     if lookup.match is not None and not lookup.match.is_confirmed and lookup.match.distance is not None:
         notes += (describe_false_match_chance(lookup.visual.images),)
+    if (note := _file_note(lookup)) is not None:
+        notes += (note,)
     registration = None
     if primary is not None and primary.story is not None:
         registration = RegisteredImage.of(primary.story, primary.result)
     return replace(
         found, notes=notes, not_checked=omitted, registration=registration, file=file, lookup=lookup
     )
+
+
+def _file_note(lookup: Lookup) -> str | None:
+    """Return what a reader should know about the registered file."""
+    story = lookup.provenance
+    if story is None:
+        return None
+    if erased_by(story, (claim.story for claim in lookup.judgement.claims)) is not None:
+        return "The registered file was erased from the nodes. That does not withdraw its registration."
+    is_open = lookup.match is not None and lookup.match.comparison is None
+    if is_open and story.publication is Publication.UNPUBLISHED:
+        return "The registered file is not published. Its author's own node may be able to confirm the match."
+    return None
 
 
 def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection | None:
@@ -153,7 +170,11 @@ def _omitted_in_registry(lookup: Lookup | NoLookup) -> Iterator[str]:
         yield sentence(f"{what} not checked: {lookup.reason}")
         return
     if lookup.match is not None and lookup.match.comparison is None:
-        yield "The image was not compared with the registered one, because the node does not hold that file."
+        is_published = (
+            lookup.provenance is None or lookup.provenance.publication is not Publication.UNPUBLISHED
+        )
+        why = "the node does not hold that file" if is_published else "that file is not published"
+        yield f"The image was not compared with the registered one, because {why}."
     for reason in lookup.judgement.reasons:
         if reason.cause is Cause.SEARCH_INCOMPLETE:
             yield sentence(f"A registration may have been missed: {reason.text}")

@@ -349,7 +349,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             height=NUMBER,
             images=some(
                 record(
-                    "first",
+                    "first", "file", file=maybe(record(state=TEXT, author=HEX)),
                     hash=HEX,
                     result=maybe(TEXT),
                     headline=maybe(TEXT),
@@ -483,6 +483,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             handle=HEX, level=TEXT, batch=maybe(HEX), record=maybe(NUMBER), height=maybe(NUMBER), confirmations=NUMBER,
         ),
         "put_object": record(hash=HEX, size_bytes=NUMBER),
+        "post_references": record(held=NUMBER),
         "post_objects": record(kept=NUMBER, known=NUMBER),
         "get_algorithms": record(watermarks=some(record(alg=TEXT)), fingerprints=some(record(alg=TEXT))),
         **dict.fromkeys(

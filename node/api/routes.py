@@ -28,6 +28,7 @@ from .handlers import read_handlers as read
 from .handlers import registry_handlers as registry
 from .handlers import soft_bindings as bindings
 from .handlers import write_handlers as write
+from .handlers.accepted_files import post_references
 from .handlers.binding_values import ALGORITHMS
 from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
@@ -335,7 +336,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         access=Access.WRITE,
         takes=(OCTETS,),
         statuses=(200, 201),
-        errors=(403, 404, 408, 413, 422, 507),
+        errors=(403, 404, 408, 410, 413, 422, 507),
     ),
     Route(
         method="POST",
@@ -344,7 +345,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         summary="Keep many images of public batches, each behind its length as u32",
         access=Access.WRITE,
         takes=(OCTETS,),
-        errors=(403, 404, 408, 413, 422, 507),
+        errors=(403, 404, 408, 410, 413, 422, 507),
     ),
     Route(
         method="POST",
@@ -355,6 +356,15 @@ ROUTES: Final[tuple[Route, ...]] = (
         answers=(OCTETS,),
         takes=(OCTETS,),
         errors=(404, 408, 413),
+    ),
+    Route(
+        method="POST",
+        path="/v1/references",
+        handler=post_references,
+        summary="Keep small copies of the signer's unpublished images, to confirm matches",
+        access=Access.WRITE,
+        takes=(OCTETS,),
+        errors=(408, 413, 507),
     ),
     _get(
         "/v1/services/supportedAlgorithms",

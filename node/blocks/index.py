@@ -18,13 +18,14 @@ from ...consensus.block import Body, SealedHeader
 from ...consensus.kinds import Kind
 from ...consensus.payloads import Attestation, ImageBatch, Retract, RoleApproval, Stage, ViewGrant
 from ...consensus.records import Records
-from ...consensus.statement import ABSENT, BatchHeader, Statement
+from ...consensus.statement import ABSENT, BatchHeader, Statement, StatementHeader
 from ..store.port import Reader, Writer
 from ..store.record_runs.filters import RunFilters
 from ..store.record_runs.placed import PlacedRecords, plain_rows
 from ..store.record_runs.table import LOGICAL_NAMES, RUN_TABLES, add_block, find, remove_block
 from ..store.schema import Table, height_key, prefix_stop
 from .damage import RowDamaged, StoreDamaged
+from .erasures import ErasureIndex, SignedErasure
 from .pruned_body import PrunedBody, Row
 
 HEADER_FLAG_INVALID = 1
@@ -177,10 +178,13 @@ def picked(statements: Sequence[Statement | None], place: Place) -> Statement | 
 class ChainReader:
     """The active chain as it stands in one snapshot of the store."""
 
-    def __init__(self, reader: Reader, filters: RunFilters | None = None) -> None:
+    def __init__(
+        self, reader: Reader, filters: RunFilters | None = None, erasures: ErasureIndex | None = None
+    ) -> None:
         """Read through ``reader``, which must stay open; ``filters`` are those of the chain, which spare look-ups most runs."""
         self.reader = reader
         self._filters = filters or RunFilters(bytes_max=0)
+        self._erasures = erasures
         self._tip_hash: bytes | None = None
         self._kept: dict[bytes, Body | tuple[Statement | None, ...]] = {}
         """By block hash: bodies, and what is left of pruned ones."""
@@ -269,6 +273,18 @@ class ChainReader:
     def statement_at(self, place: Place) -> Statement | None:
         """Return the statement at a place, payload included; None when that was pruned."""
         return picked(self.statements_at(place.height), place)
+
+    def header_at(self, place: Place) -> tuple[bytes, StatementHeader]:
+        """Return the id and the signed header of the statement at a place, also where its payload was pruned."""
+        found = (
+            self.statement_at(place) or self._pruned(self.block_hash(place.height) or b"").stubs[place.index]
+        )
+        return found.id, found.header
+
+    def erasures_of(self, batch: bytes) -> dict[int | None, SignedErasure]:
+        """Return the erasure requests about a batch by record; None stands for all records."""
+        self._erasures = self._erasures or ErasureIndex()
+        return self._erasures.of_batch(self, batch)
 
     def statement(self, statement: bytes) -> tuple[Place, Statement] | None:
         """Return a confirmed statement by id."""

@@ -11,6 +11,7 @@ from ...consensus.chain import BlockTree, HeaderNode
 from ...consensus.params import Params
 from ...consensus.state import StateView
 from ..blocks.block_store import stored_block
+from ..blocks.erasures import ErasureIndex
 from ..blocks.index import ChainReader
 from ..store.port import Reader, Store
 from ..store.record_runs.filters import RunFilters
@@ -30,12 +31,13 @@ class ChainReading:
     waiting: Waiting
     trees: RunTrees
     filters: RunFilters
+    erasures: ErasureIndex
 
     @contextmanager
     def snapshot(self) -> Iterator[ChainReader]:
         """Read the chain and its indexes as of one moment."""
         with self.store.read() as reader:
-            yield ChainReader(reader, self.filters)
+            yield ChainReader(reader, self.filters, self.erasures)
 
     @contextmanager
     def view(self) -> Iterator[StateView]:

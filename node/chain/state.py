@@ -35,6 +35,7 @@ from ...consensus.validation import (
     check_time,
 )
 from ..blocks.block_store import write_connected, write_parts, write_refused
+from ..blocks.erasures import ErasureIndex
 from ..blocks.index import ChainReader
 from ..protocol.sync_peer import Call
 from ..store.errors import StoreError
@@ -118,6 +119,7 @@ class ChainState(ChainReading):
         self.trees = RunTrees()
         """Over the records of the chain."""
         self.filters = RunFilters()
+        self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
         self.passed_over: StoreError | None = None
         """A failure of the store that stopped nothing; whoever runs the chain tells of it."""

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from .marking.results import ImageReceipt as ImageReceipt
     from .marking.results import MarkedImage as MarkedImage
     from .marking.synchronous import MarkingClient as MarkingClient
+    from .submitting.erasure import ErasureReceipt as ErasureReceipt
     from .submitting.submission import SubmissionReceipt as SubmissionReceipt
     from .synchronous import NodeClient as NodeClient
     from .viewing import SavedImages as SavedImages
@@ -62,6 +63,7 @@ _PLACES = {
     "ClientError": "base.errors",
     "Compliance": "compliance.report",
     "Detected": "detecting",
+    "ErasureReceipt": "submitting.erasure",
     "Event": "base.events",
     "ImageReceipt": "marking.results",
     "MarkedImage": "marking.results",

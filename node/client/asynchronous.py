@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeAlias
 
 from ...media.files.temporary import temporary_folder
 from ..settings.data_dir import DataDir
-from .auditing.asked import each_asked, read_digest
+from .auditing.asked import each_asked, read_digest, read_target
 from .auditing.audit import Audit, audit_hash, audit_image
 from .auditing.audited_image import AuditedImage, open_image, read_image, read_image_file
 from .auditing.many import audit_each
@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from .batch.folder import BatchFolder
     from .compliance.report import Compliance
     from .submitting.delivery import Progress
+    from .submitting.erasure import ErasureReceipt
     from .submitting.submission import SubmissionReceipt
     from .viewing import Opener, SavedImages
 
@@ -255,6 +256,7 @@ class AsyncNodeClient:
         timeout_seconds: float = WAIT_SECONDS,
         private: bool = False,
         encrypt: bool = False,
+        unpublished: bool = False,
         upload: bool = True,
         skip_damaged: bool = False,
         model: Model | str | None = None,
@@ -269,9 +271,10 @@ class AsyncNodeClient:
             key: signs, and needs the role submitter or producer. See `read_key`.
             wait: blocks to wait for.
             timeout_seconds: for the node and for the blocks.
-            private: keep the seed and the look of the images off the chain.
+            private: keep the files off the nodes, and the seed and the perceptual hashes off the chain.
             encrypt: the same, and upload the images encrypted, for viewers that you choose.
-            upload: hand the node the images, which it shows.
+            unpublished: keep the files off the nodes; copies are still found by their perceptual hashes.
+            upload: hand the node the files or, if they are unpublished, references that it never shows.
             skip_damaged: go without images of a folder that cannot be registered; the receipt names them.
             model: the model that generated the images, or its name; by default the one that their manifests name.
             on_progress: called with the step, what is done and how much there is; in another thread while images are read.
@@ -294,6 +297,7 @@ class AsyncNodeClient:
             wait=wait,
             private=private,
             encrypt=encrypt,
+            unpublished=unpublished,
             upload=upload,
             model=None if model is None else Model.of(model),
         )
@@ -337,7 +341,7 @@ class AsyncNodeClient:
 
     async def retract(
         self,
-        target: Id,
+        target: Id | Image,
         *,
         key: LedgerKey,
         reason: str,
@@ -345,15 +349,32 @@ class AsyncNodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
-        """Withdraw a batch or stage, or image number `record` of a batch. `key` is its author's or an administrator's."""
-        from ...consensus.kinds import Kind
-        from .submitting.retraction import draft_retraction
+        """Withdraw an image, a batch, a stage, or image number `record` of a batch.
 
-        payload = await draft_retraction(
-            self.api, self._outbox(), _read_id(target), record=record, reason=reason
-        )
+        `key` is its author's or an administrator's. An image is a file, its bytes or its hash.
+        """
+        from ...consensus.kinds import Kind
+        from .submitting.retraction import draft_retraction, find_retracted
+
+        wanted = await in_thread(read_target, target)
+        named, record = await find_retracted(self.api, wanted, key=key.public, record=record)
+        payload = await draft_retraction(self.api, self._outbox(), named, record=record, reason=reason)
         author = Author(key=key, network_id=self._trusted)
         return await author.say(self.api, Kind.RETRACT, payload, wait=wait, timeout=timeout_seconds)
+
+    async def erase(
+        self, target: Id | Image, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> ErasureReceipt:
+        """Have every node delete the file of an image, or the files of a batch, for good. The registration stays valid.
+
+        `key` registered the files first, or is an administrator's. An image is a file, its bytes or its hash.
+        """
+        from .submitting.erasure import erase
+
+        author, wanted = Author(key=key, network_id=self._trusted), await in_thread(read_target, target)
+        return await erase(
+            self.api, self._outbox(), author, wanted, wait=wait, timeout_seconds=timeout_seconds
+        )
 
     async def grant_view(
         self,

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from .compliance.report import Compliance
     from .detecting import Detected
     from .submitting.delivery import Progress
+    from .submitting.erasure import ErasureReceipt
     from .submitting.submission import SubmissionReceipt
     from .viewing import Opener, SavedImages
 
@@ -164,6 +165,7 @@ class NodeClient:
         timeout_seconds: float = WAIT_SECONDS,
         private: bool = False,
         encrypt: bool = False,
+        unpublished: bool = False,
         upload: bool = True,
         skip_damaged: bool = False,
         model: Model | str | None = None,
@@ -178,6 +180,7 @@ class NodeClient:
                 timeout_seconds=timeout_seconds,
                 private=private,
                 encrypt=encrypt,
+                unpublished=unpublished,
                 upload=upload,
                 skip_damaged=skip_damaged,
                 model=model,
@@ -195,7 +198,7 @@ class NodeClient:
 
     def retract(
         self,
-        target: Id,
+        target: Id | Image,
         *,
         key: LedgerKey,
         reason: str,
@@ -203,12 +206,18 @@ class NodeClient:
         wait: int = 0,
         timeout_seconds: float = WAIT_SECONDS,
     ) -> StatementStatus:
-        """Withdraw a batch, one image of it, or a stage; see `AsyncNodeClient.retract`."""
+        """Withdraw an image, a batch or a stage; see `AsyncNodeClient.retract`."""
         return self._run(
             self._client.retract(
                 target, key=key, reason=reason, record=record, wait=wait, timeout_seconds=timeout_seconds
             )
         )
+
+    def erase(
+        self, target: Id | Image, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> ErasureReceipt:
+        """Have every node delete the files of an image or a batch; see `AsyncNodeClient.erase`."""
+        return self._run(self._client.erase(target, key=key, wait=wait, timeout_seconds=timeout_seconds))
 
     def grant_view(
         self,

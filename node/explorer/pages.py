@@ -152,6 +152,7 @@ async def image(request: web.Request) -> web.Response:
         first = _first(view)
         if first is None:
             return view, None, {"steps": []}, False
+        view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
         trail = trail_view(snapshot, bytes.fromhex(first["batch"]))
         return view, first, trail, is_held(context.objects, bytes.fromhex(first["file_hash"]))
 

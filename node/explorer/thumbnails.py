@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import io
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Final
@@ -121,6 +122,12 @@ class Thumbnails:
         self._kept[digest] = made
         while self._size > self.kept_bytes:
             self._size -= len(self._kept.pop(next(iter(self._kept))).data)
+
+    def forget(self, digests: Collection[bytes]) -> None:
+        """Drop the thumbnails of files that were erased."""
+        for digest in digests:
+            if (kept := self._kept.pop(digest, None)) is not None:
+                self._size -= len(kept.data)
 
     def close(self) -> None:
         """End the thread."""

@@ -11,12 +11,15 @@ import contextlib
 import logging
 import secrets
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from random import SystemRandom
 
 from ..chain.runner import ChainRunner
 from ..pictures.bucket_files import BucketFiles
 from ..pictures.folders import ImageFolders
+from ..pictures.references import References
+from ..pictures.withheld import WithheldFiles
 from ..settings.config import NodeConfig
 from ..store.errors import StoreError
 from ..store.port import Store
@@ -74,13 +77,18 @@ class Peering:
             allow=config.allow,
             deny=config.deny,
         )
-        self.images = ImageFolders.at(
+        runner.chain.erasures.keep_in(config.layout.erasures)
+        folders = ImageFolders.at(
             config.layout.objects,
             fetched_bytes=config.fetched_images_mib * 2**20,
-            hidden=config.layout.hidden_pictures,
             remote=BucketFiles(config.image_store, config.layout.bucket_index)
             if config.image_store
             else None,
+        )
+        self.images = replace(
+            folders,
+            hidden=WithheldFiles(runner.chain, config.layout.hidden_pictures, held=folders),
+            references=References(config.layout.references, quota_bytes=config.references_mib * 2**20),
         )
         self.hub = PeerHub(
             runner=runner,

@@ -5,12 +5,14 @@ Owns which messages belong to which of the two. A node that fetches nothing stil
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from ..chain.runner import ChainRunner
 from ..protocol.actions import Action, PeerId, Send
 from ..protocol.answer_clock import AnswerClock
 from ..wire.messages import BY_TYPE, Files, GetFiles, GetHeldFiles, HeldFiles
+from .erasing import Eraser
 from .fetching import ImageFetcher
 from .folders import ImageFolders
 from .serving import ImageServer
@@ -36,15 +38,19 @@ class ImageExchange:
         """Without `folders` this node has no images; see `ImageFetcher` for the others."""
         self.server = ImageServer(folders, runner.chain.block)
         self.fetcher: ImageFetcher | None = None
+        self._eraser: Eraser | None = None
         if folders is not None:
+            self._eraser = Eraser(runner, folders)
             self.fetcher = ImageFetcher(
                 runner=runner, folders=folders, clocks=clocks, is_behind=is_behind, perform=perform
             )
 
     async def run(self) -> None:
-        """Fetch images."""
-        if self.fetcher is not None:
-            await self.fetcher.run()
+        """Fetch images, and delete those that were erased."""
+        if self.fetcher is not None and self._eraser is not None:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._eraser.run(), name="erase-images")
+                await self.fetcher.run()
 
     def on_connected(self, peer: PeerId, *, version: int) -> None:
         """Know a peer that takes more than blocks, and speaks this version of the wire."""

@@ -7,10 +7,11 @@ Calls do file I/O; make them in an executor.
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock
@@ -55,6 +56,11 @@ class FetchedImages:
     def among(self, digests: Collection[bytes]) -> set[bytes]:
         """Return which of these images are here."""
         return self._files.among(digests)
+
+    def digests(self) -> Iterator[bytes]:
+        """Yield the hashes of all."""
+        for first in range(256):
+            yield from self._files.written_before(math.inf, first=first)
 
     def count_files(self) -> None:
         """Find what an earlier run left."""

@@ -279,7 +279,7 @@ class ImageFetcher:
         try:
             if delivery is not None:
                 await self._keep(delivery)
-        except OSError as error:
+        except (OSError, StoreError, ConsensusError) as error:
             self._pause(error)
         finally:
             self._perform(self._fetch.on_kept(peer, time.monotonic()))
@@ -287,13 +287,16 @@ class ImageFetcher:
 
     async def _keep(self, delivery: Delivery) -> None:
         images = await asyncio.to_thread(_images_of, delivery.files, delivery.wanted.private)
+        # Asked again, since a file may have been erased or withdrawn while it was on its way.
+        allowed = await asyncio.to_thread(self._missing.allowed, images)
+        wanted_still = {digest: images[digest] for digest in allowed}
         for digest in delivery.files:
             if digest not in images:
                 self._missing.refuse(digest)
-            self._answer(digest, images.get(digest))
+            self._answer(digest, wanted_still.get(digest))
         wanted = delivery.wanted
         if (
-            not await asyncio.to_thread(self._folders.fetched.keep, images, wanted.time_s)
+            not await asyncio.to_thread(self._folders.fetched.keep, wanted_still, wanted.time_s)
             and not wanted.is_single
         ):
             self._forget(wanted)

@@ -5,7 +5,7 @@ Owns where they lie in the data directory.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Self
@@ -13,6 +13,7 @@ from typing import Final, Self
 from .bucket_files import BucketFiles
 from .fetched import FetchedImages
 from .hidden import HiddenPictures
+from .references import References
 from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
@@ -27,6 +28,9 @@ class ImageFolders:
     fetched: FetchedImages
     hidden: HiddenPictures = field(default_factory=HiddenPictures)
     """They are handed to nobody and not fetched."""
+    references: References | None = None
+    on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
+    """Called, in a worker thread, for whoever keeps something that was made from the files."""
 
     @classmethod
     def at(
@@ -52,5 +56,19 @@ class ImageFolders:
 
     def held(self, digests: Sequence[bytes]) -> list[int]:
         """Return which of them can be had here, by their numbers."""
-        shown = self.among(digests).difference(self.hidden.all())
+        here = self.among(digests)
+        shown = here - self.hidden.among(here)
         return [number for number, digest in enumerate(digests) if digest in shown]
+
+    def digests(self) -> set[bytes]:
+        """Return the hashes of all files and references."""
+        references = () if self.references is None else self.references.digests()
+        return {*self.uploaded.digests(), *self.fetched.digests(), *references}
+
+    def erase(self, digests: Collection[bytes]) -> int:
+        """Delete files, their references and what was made from them; return how many files and references went."""
+        deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
+        deleted += 0 if self.references is None else self.references.remove(digests)
+        for forget in tuple(self.on_erased):
+            forget(digests)
+        return deleted

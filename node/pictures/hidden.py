@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -24,6 +25,10 @@ class HiddenPictures:
 
     def __contains__(self, digest: bytes) -> bool:
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - asked for each picture of a page
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return which of these are hidden."""
+        return set(self.all()).intersection(digests)
 
     def all(self) -> list[bytes]:
         """Return the hashes of all."""

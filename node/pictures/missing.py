@@ -6,15 +6,17 @@ store and the folders; make them in an executor, one at a time.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from ...consensus.block import Block
 from ...consensus.payloads import Retract
+from ...consensus.publication import FileState
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..blocks.index import ChainReader, Place
 from ..chain.state import ChainState
+from ..proofs.file_states import FileStates
 from ..protocol.file_fetch import WantedFiles
 from ..store.schema import Table, height_key
 from ..wire.limits import MAX_FILES_LISTED
@@ -41,6 +43,7 @@ class MissingImages:
         """Compare the chain with what is in the folders."""
         self._chain = chain
         self._folders = folders
+        self._states = FileStates()
         self._refused: dict[bytes, None] = {}
 
     def refuse(self, digest: bytes) -> None:
@@ -76,13 +79,14 @@ class MissingImages:
             ]
 
     def one(self, digest: bytes) -> WantedFiles | None:
-        """Return what to ask for to get a single image; None when no batch has it, or it was withdrawn or hidden."""
+        """Return what to ask for to get a single image; None when no batch has it, or it is withheld or hidden."""
         if digest in self._folders.hidden:
             return None
         with self._chain.snapshot() as chain:
             places = chain.claims_of_file(digest, limit=1)
         images = self._images(places[0].height) if places else None
-        if images is None or digest not in images.files or digest in images.withdrawn:
+        allowed = self.allowed((digest,))
+        if images is None or digest not in images.files or not allowed:
             return None
         return WantedFiles(
             block_hash=images.block_hash,
@@ -90,20 +94,27 @@ class MissingImages:
             height=images.height,
             time_s=images.time_s,
             missing={0: digest},
-            private=images.private & {digest},
+            private=_private(allowed, (digest,)),
             is_single=True,
         )
+
+    def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
+        """Return those of some files that nodes pass on, each with its state."""
+        with self._chain.snapshot() as chain:
+            states = ((digest, self._states.state(chain, digest)) for digest in digests)
+            return {digest: state for digest, state in states if state is not None and not state.is_withheld}
 
     def _images(self, height: int) -> BlockImages | None:
         with self._chain.store.read() as reader:
             return images_at(ChainReader(reader), StateView(reader), height)
 
     def _missing(self, images: BlockImages) -> tuple[WantedFiles, ...]:
-        self._folders.fetched.remove(images.withdrawn)
-        known = {*images.withdrawn, *self._folders.hidden.all(), *self._folders.among(images.files)}
+        self._drop_withdrawn(images.withdrawn)
+        known = {*self._folders.hidden.all(), *self._folders.among(images.files)}
+        allowed = self.allowed(name for name in images.files if name not in known)
         lists: dict[int, dict[int, bytes]] = {}
         for number, name in enumerate(images.files):
-            if name in known or name in self._refused:
+            if name in known or name in self._refused or name not in allowed:
                 continue
             known.add(name)
             start, item = number - number % MAX_FILES_LISTED, number % MAX_FILES_LISTED
@@ -115,7 +126,7 @@ class MissingImages:
                 height=images.height,
                 time_s=images.time_s,
                 missing=missing,
-                private=images.private.intersection(missing.values()),
+                private=_private(allowed, missing.values()),
             )
             for start, missing in lists.items()
         )
@@ -130,10 +141,16 @@ class MissingImages:
                     continue
                 heights.append(place.height)
                 if place.height < self._chain.pruned_below:
-                    self._folders.fetched.remove(self._pruned(chain, place, retract.record))
+                    self._drop_withdrawn(self._pruned(chain, place, retract.record))
         for height in heights:
             self.at(height)
         return heights
+
+    def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
+        """Remove files of a withdrawn claim, except those whose oldest claim stands."""
+        held = self._folders.fetched.among(digests)
+        if held:
+            self._folders.fetched.remove(held.difference(self.allowed(held)))
 
     def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
         """Return the fetched images of a batch, or one of them, whose records are here no more: the index knows them."""
@@ -156,3 +173,8 @@ class MissingImages:
                     name for name in held if name not in known and not chain.claims_of_file(name, limit=1)
                 ]
                 self._folders.fetched.remove(gone)
+
+
+def _private(allowed: Mapping[bytes, FileState], digests: Iterable[bytes]) -> frozenset[bytes]:
+    """Return those that are kept only if they are encrypted."""
+    return frozenset(digest for digest in digests if allowed[digest] is FileState.PRIVATE)

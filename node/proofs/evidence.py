@@ -244,6 +244,7 @@ class _Collector:
         yield from map(self._with_retractions, stages)
         for scope in (index, None):
             yield self.mentions.retractions(batch.id, scope)
+        yield from ((item,) for item in self.mentions.erasures(batch.id, index))
         yield self._naming(batch.author)
         inputs = self._inputs(statement for _, statement in stages)
         yield from map(self._with_retractions, inputs)

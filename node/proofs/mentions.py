@@ -65,6 +65,12 @@ class Mentions:
                     of_record.setdefault(statement.author, statement)
         return {record: tuple(by_author.values()) for record, by_author in found.items()}
 
+    def erasures(self, batch: bytes, record: int) -> tuple[Mention, ...]:
+        """Return the requests to erase the file of a record, or all files of its batch."""
+        asked = self._chain.erasures_of(batch)
+        found = (self._chain.statement(asked[scope].statement) for scope in (record, None) if scope in asked)
+        return tuple(item for item in found if item is not None)
+
     def attestations(self, batch: Statement, record: int, pixel_hash: bytes) -> tuple[Mention, ...]:
         """Return who attests one record with these pixels; the batch's own author comes last."""
         found: dict[bytes, Mention] = {}
@@ -84,8 +90,8 @@ class Mentions:
         return (*islice(found.values(), ATTESTATIONS_TOLD), *own.values())
 
     def records(self, batch: bytes) -> frozenset[int]:
-        """Return the records of a batch that a retraction or an attestation names, whether that is told or not."""
-        named = set()
+        """Return the records of a batch that a retraction, an erasure or an attestation names, told or not."""
+        named = {record for record in self._chain.erasures_of(batch) if record is not None}
         for kind, blocks_max in ((Kind.RETRACT, None), (Kind.ATTESTATION, BLOCKS_OPENED_MAX)):
             for _, statement in self._naming(batch, kind, blocks_max=blocks_max):
                 payload = statement.decode_payload()

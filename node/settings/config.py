@@ -154,6 +154,11 @@ class NodeConfig:
     image_store: str | None = _setting(
         None, BUCKET, "s3://BUCKET/PREFIX for uploaded images; default: the data directory"
     )
+    references_mib: int = _setting(
+        10_240,
+        whole(0, 2**30),
+        "MiB of small, never shown copies of unpublished images, which confirm matches; the oldest go first, 0 keeps none",
+    )
     mine: bool = _setting(
         default=False, kind=FLAG, about="whether to mine blocks, which needs a key with the role producer"
     )

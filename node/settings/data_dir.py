@@ -115,6 +115,16 @@ class DataDir:
         """Folder of the names of pictures that this node does not show."""
         return self.root / "hidden"
 
+    @property
+    def erasures(self) -> Path:
+        """File of the erasure requests that the node has found in blocks."""
+        return self.root / "erasures"
+
+    @property
+    def references(self) -> Path:
+        """Folder of small copies of unpublished images, which the node never shows."""
+        return self.root / "references"
+
     def create(self) -> DataDir:
         """Make what is missing, private to its owner, and return self.
 

@@ -180,8 +180,8 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         (("carol", batch["id"]), 5, "unauthorized-author"),
         (("stranger", batch["id"]), 5, "unauthorized-author"),
         (("sam", "ab" * 32), 1, "neither on the chain nor in this node's mempool"),
-        (("sam", "ab"), 3, "TARGET: expected 64 hex digits, got 'ab'"),
-        (("sam", " a" * 32), 3, "TARGET: expected 64 hex digits"),
+        (("sam", "ab"), 3, "ab: expected an image file or 64 hex digits, got no such file"),
+        (("sam", " a" * 32), 3, "expected an image file or 64 hex digits"),
         (("sam", batch["id"], "--record", "4"), 3, "option --record: expected 0 to 3, got 4"),
         (("nobody", batch["id"]), 1, "nobody"),
     )

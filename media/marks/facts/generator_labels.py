@@ -110,6 +110,16 @@ def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
     return is_novelai or key.lower() in _PROMPT_KEYS
 
 
+def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
+    """Tell whether a field holds a prompt or workflow, also one that was copied from another field."""
+    name, _, value = text.partition(":")  # ComfyUI's form in EXIF
+    return (
+        holds_prompt(key, text, tools)
+        or holds_prompt("UserComment", text)  # converters copy it into other fields
+        or (value.lstrip().startswith("{") and holds_prompt(name, value))
+    )
+
+
 def _is_of_grok(exif: Mapping[str, str]) -> bool:
     """Grok writes a signature that only xAI can check, and a UUID as the artist. Neither says anything alone."""
     return bool(

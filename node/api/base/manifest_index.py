@@ -10,16 +10,18 @@ import math
 import os
 import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.base.errors import DecodeError
 from ....consensus.base.hashing import HASH_BYTES, sha256
+from ....media.files.writing import Durability, write_file
 from ....media.marks.iscc_units import BODY_BYTES, IMAGE_CODE, UNIT_HEAD_BYTES, is_searchable, read_units
 from ....media.marks.manifest_store import FINGERPRINT, Manifest, find_store, read_manifest
 from ...pictures.bucket_files import FILES_PER_STEP, BucketFiles
+from ...pictures.hashed_files import FILE_MODE
 from .limits import MANIFESTS_PER_STEP
 
 if TYPE_CHECKING:
@@ -84,6 +86,18 @@ class ManifestIndex:
                 room -= len(new)
                 self._seen_remote[first] = changes
         return True
+
+    def forget(self, digests: Collection[bytes]) -> None:
+        """Remove the rows of images that were erased, from the file too."""
+        path = self._root / FILE_NAME
+        with self._lock:
+            if not digests or (self._rows is None and not path.exists()):
+                return
+            gone, rows = set(digests), self._table()
+            kept = rows[[row[:HASH_BYTES].tobytes() not in gone for row in rows]]
+            if len(kept) < len(rows):
+                write_file(path, kept.tobytes(), mode=FILE_MODE, durability=Durability.NONE)
+                self._rows = kept
 
     def named(self, name: str) -> list[bytes]:
         """Return the hashes of the images whose newest manifest has this name."""

@@ -22,6 +22,7 @@ from ...blocks.damage import RowDamaged
 from ...blocks.hash_index import HashIndex
 from ...blocks.index import ChainReader
 from ...chain.state import ChainState
+from ...proofs.file_states import FileStates
 from ...proofs.open_batches import OpenBatches
 from .grouped_reads import GroupedReads
 from .limits import BLOCK_COUNTS_KEPT, READER_THREADS
@@ -80,6 +81,7 @@ class Snapshot:
     batches: OpenBatches = field(default_factory=OpenBatches)
     commitments: Commitments = field(default_factory=Commitments)
     hashes: HashIndex = field(default_factory=HashIndex)
+    files: FileStates = field(default_factory=FileStates)
     is_quick: bool = False
     """Others wait for this answer: what takes more than a few rows is left for later."""
 
@@ -124,6 +126,7 @@ class SnapshotReader:
         self.batches = OpenBatches()
         self._commitments = Commitments()
         self._hashes = HashIndex()
+        self._files = FileStates()
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
         self._looks = GroupedReads(self._quick, self._look_all)
@@ -180,6 +183,7 @@ class SnapshotReader:
                 batches=self.batches,
                 commitments=self._commitments,
                 hashes=self._hashes,
+                files=self._files,
                 is_quick=is_quick,
             )
 

@@ -19,6 +19,7 @@ from ....consensus.payloads import ImageBatch
 from ....media.marks.facts.trust import NO_TRUST, TrustLists
 from ...mempool import Tip
 from ...pictures.folders import ImageFolders
+from ...pictures.references import References
 from ...proofs.absence import AbsenceProver
 from ...proofs.light import HeaderProver
 from ...proofs.proof_files import ProofFiles
@@ -147,6 +148,11 @@ class ApiContext:
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     streams: set[Subscription] = field(default_factory=set)
     """Event streams that are open."""
+
+    @property
+    def references(self) -> References | None:
+        """The node's small copies of unpublished images."""
+        return None if self.config.images is None else self.config.images.references
 
     def pooled(self, statement_id: bytes) -> Pooled:
         """Return what the mempool knows of a statement id; call on the event loop's thread."""

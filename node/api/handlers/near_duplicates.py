@@ -64,11 +64,14 @@ async def search_near_duplicates(
 async def compare_registered(
     context: ApiContext, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare an image with a registered one; None when that is not held, is hidden or is encrypted."""
+    """Compare an image with a registered one, or else with its reference; None when the node can use neither."""
 
     def work() -> Comparison | None:
         data = None if context.objects is None else context.objects.get(file_hash)
-        return compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
+        found = compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
+        if found is None and context.references is not None:
+            return context.references.compare(pixels, file_hash)
+        return found
 
     return await context.uploads.work(work)
 

@@ -7,21 +7,20 @@ goes on where it stopped: with what is still missing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from aiohttp import web
 
 from ....consensus.base.errors import ConsensusError
 from ....consensus.base.hashing import HASH_BYTES, sha256
-from ....consensus.payloads import ImageBatch
 from ...keys.sealed_files import is_sealed
 from ...wire.object_frames import split_objects
-from ..base.limits import CLAIMS_MAX, OBJECTS_PER_REQUEST_MAX
+from ..base.limits import OBJECTS_PER_REQUEST_MAX
 from ..base.objects import ObjectFolder, no_room
 from ..base.parameters import read_body
 from ..base.problems import ApiProblem, bad_request, problem_of
-from ..base.snapshot import Snapshot
+from .accepted_files import Acceptance, waiting_batches
 from .context import context_of
 
 OCTETS: Final = "application/octet-stream"
@@ -53,11 +52,13 @@ async def post_objects(request: web.Request) -> web.Response:
     data = await read_body(request, context.config.read_body_seconds)
     if not data:
         raise bad_request("body", expected="one image or more", got="nothing")
-    waiting = {public: context.pooled_batches(public=public) for public in (False, True)}
+    waiting = waiting_batches(context)
     try:
         files = split_objects(data, max_objects=OBJECTS_PER_REQUEST_MAX, max_bytes=objects.max_file_bytes)
         async with context.keeping:
-            accepted, refusal = await context.reader.view(lambda snapshot: _accept(snapshot, waiting, files))
+            accepted, refusal = await context.reader.view(
+                lambda snapshot: _accept(Acceptance(snapshot, waiting), files)
+            )
             kept = await asyncio.to_thread(objects.keep_all, accepted)
     except ConsensusError as error:
         raise problem_of(error) from error
@@ -69,44 +70,15 @@ async def post_objects(request: web.Request) -> web.Response:
 
 
 def _accept(
-    snapshot: Snapshot,
-    waiting: Mapping[bool, Sequence[bytes]],
-    files: Sequence[bytes],
+    acceptance: Acceptance, files: Sequence[bytes]
 ) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
-    """Return hash and bytes of the files before the first that is refused, and that refusal.
-
-    Plain files of public batches are accepted, and encrypted ones of private batches.
-    """
-    registered: dict[bool, set[bytes]] = {
-        public: {name for payload in payloads for name in ImageBatch.decode(payload).records.file_hashes()}
-        for public, payloads in waiting.items()
-    }
+    """Return hash and bytes of the files before the first that is refused, and that refusal."""
     accepted: list[tuple[bytes, bytes]] = []
     for data in files:
-        digest, public = sha256(data), not is_sealed(data)
-        if digest not in registered[public]:
-            registered[public].update(_registered_beside(snapshot, digest, public=public))
-        if digest not in registered[public]:
-            return accepted, not_public(digest)
+        digest = sha256(data)
+        try:
+            acceptance.check(digest, is_encrypted=is_sealed(data))
+        except ApiProblem as refusal:
+            return accepted, refusal
         accepted.append((digest, data))
     return accepted, None
-
-
-def _registered_beside(snapshot: Snapshot, digest: bytes, *, public: bool) -> list[bytes]:
-    """Return the file hashes of the first such batch that registered an image; none without one."""
-    for place in snapshot.chain.claims_of_file(digest, limit=CLAIMS_MAX):
-        opened = snapshot.batches.open(snapshot.chain, place.place)
-        if opened is not None and opened.batch.public is public:
-            return opened.records.file_hashes()
-    return []
-
-
-def not_public(digest: bytes) -> ApiProblem:
-    """Return the answer to an image that nobody registered for all to see."""
-    return ApiProblem(
-        403,
-        "not-registered",
-        "expected the image of a public batch that is registered or waits here, or an encrypted one of a private "
-        "batch; submit the batch first",
-        got=digest.hex(),
-    )

@@ -15,14 +15,15 @@ from ....consensus.statement import Statement
 from ...keys.sealed_files import is_sealed
 from ...mempool import Submission
 from ...wire.limits import MAX_HTTP_BODY_BYTES
-from ..base.limits import CLAIMS_MAX, STATEMENTS_PER_REQUEST_MAX
+from ..base.limits import STATEMENTS_PER_REQUEST_MAX
 from ..base.objects import no_room
 from ..base.parameters import check_media_type, path_hash, read_body
 from ..base.problems import ApiProblem, problem_of
 from ..base.snapshot import Snapshot
 from ..views.statements import receipt_of
+from .accepted_files import Acceptance, waiting_batches
 from .context import ApiContext, context_of, pooled_batch_holds
-from .object_handlers import held_objects, not_public
+from .object_handlers import held_objects
 
 ONE: Final = "application/octet-stream"
 MANY: Final = "application/x-facechain-statements"
@@ -202,16 +203,13 @@ async def put_object(request: web.Request) -> web.Response:
     )  # aiohttp refuses a body of exactly its limit
     seconds = context.config.read_body_seconds * limit / MAX_HTTP_BODY_BYTES
     data = await read_body(request.clone(client_max_size=limit), seconds)
-    public = not is_sealed(data)
-    waiting = context.pooled_batches(public=public)
-    registered = await context.reader.view(
-        lambda snapshot: (
-            _is_registered(snapshot, digest, public=public)
-            or any(pooled_batch_holds(payload, digest) for payload in waiting)
-        )
-    )
-    if not registered:
-        raise not_public(digest)
+    waiting = waiting_batches(context)
+
+    def check(snapshot: Snapshot) -> None:
+        holding = [item for item in waiting if pooled_batch_holds(item[0].payload, digest)]
+        Acceptance(snapshot, holding).check(digest, is_encrypted=is_sealed(data))
+
+    await context.reader.view(check)
     try:
         created = await asyncio.to_thread(objects.put, digest, data)
     except ConsensusError as error:
@@ -219,11 +217,3 @@ async def put_object(request: web.Request) -> web.Response:
     except OSError as error:
         raise no_room(error, len(data)) from error
     return web.json_response({"hash": digest.hex(), "size_bytes": len(data)}, status=201 if created else 200)
-
-
-def _is_registered(snapshot: Snapshot, digest: bytes, *, public: bool) -> bool:
-    """Tell whether a registered batch of that kind holds this file hash."""
-    places = snapshot.chain.claims_of_file(digest, limit=CLAIMS_MAX)
-    statements = (snapshot.chain.statement_at(place.place) for place in places)
-    batches = (None if statement is None else statement.header.batch for statement in statements)
-    return any(batch is not None and batch.public is public for batch in batches)

@@ -215,10 +215,13 @@ def _found(snapshot: Snapshot, digest: bytes, search: Search) -> JsonObject:
             "claims": 0,
         }
     first = view["claims"][0]
+    file_hash = digest if view["matched"] == "file-hash" else bytes.fromhex(first.get("file_hash", ""))
+    status = snapshot.files.status(snapshot.chain, file_hash) if file_hash else None
     return {
         "hash": digest.hex(),
         "result": view["result"],
         "headline": view["headline"],
         "claims": len(view["claims"]),
         "first": {name: first.get(name) for name in ("height", "batch", "record_index", "author")},
+        "file": None if status is None else {"state": status.state.value, "author": status.author.hex()},
     }

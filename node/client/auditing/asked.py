@@ -15,7 +15,8 @@ from ....media.files.finder import FoundImage, LeftOut, each_image, holds_many
 from ..base.errors import UsageError
 from ..base.hashes import HASH_DIGITS, parse_hash
 from ..batch.source import BatchRejected
-from .audited_image import read_image_file
+from ..submitting.targets import Target
+from .audited_image import read_image, read_image_file
 
 Given: TypeAlias = Path | bytes | str
 """A file, a folder or a zip archive; the bytes of an image; a hash in hex."""
@@ -68,6 +69,15 @@ def read_digest(text: str) -> bytes:
             advice="a file is named by a pathlib.Path",
         )
     return found
+
+
+def read_target(given: Given) -> Target:
+    """Read what is to be withdrawn or erased: an id or hash, as 32 bytes or in hex, an image file, or its bytes."""
+    if isinstance(given, str) or (isinstance(given, bytes) and len(given) <= HASH_DIGITS // 2):
+        return Target(digest=read_digest(given if isinstance(given, str) else given.hex()))
+    data, name = (given, "image") if isinstance(given, bytes) else (_read_file(given).data, str(given))
+    image = read_image(data, name)
+    return Target(digest=image.file_hash, pixel_hash=image.pixel_hash, is_file=True)
 
 
 def _read_file(path: Path) -> ImageFile:

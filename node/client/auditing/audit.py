@@ -79,6 +79,14 @@ class Audit:
         chosen = None if self.judgement is None else self.judgement.primary
         return next((claim for claim in self.claims if claim.judged is chosen), next(iter(self.claims), None))
 
+    @property
+    def erased_by(self) -> bytes | None:
+        """The key at whose request nodes erased the file of the primary claim; None if no request is shown."""
+        from ....consensus.audit.provenance import erased_by
+
+        story = None if self.primary is None else self.primary.story
+        return None if story is None else erased_by(story, (claim.story for claim in self.claims))
+
 
 async def audit_hash(
     client: NodeApi,

@@ -29,11 +29,15 @@ from .images import LookMatch, LookSearch, Registration
 from .registry import FoundImage, RegisteredImage, RegisteredStep
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from ....consensus.base.signing import LedgerKey
     from ....consensus.params import Genesis, Params
     from ....consensus.statement import Statement
     from .checkpoints import Checkpoints
 
 POLL_SECONDS: Final = 0.5
+LOOK_UPS_PER_REQUEST: Final = 1_000
 HASHES_PER_REQUEST: Final = 2**18
 
 
@@ -219,10 +223,13 @@ class NodeApi(Connection):
             query["first"] = str(page.number("next_first"))
 
     async def find(self, digests: Sequence[bytes]) -> tuple[FoundImage, ...]:
-        """Return how up to 1,000 images stand, by pixel hash or file hash."""
-        content = {"hashes": [digest.hex() for digest in digests]}
-        answer = Fields.of("images", await self.call("POST", "/v1/look-ups", content=content))
-        return tuple(FoundImage.of(item) for item in answer.objects("images"))
+        """Return how images stand, by pixel hash or file hash."""
+        found: list[FoundImage] = []
+        for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
+            content = {"hashes": [digest.hex() for digest in digests[start : start + LOOK_UPS_PER_REQUEST]]}
+            answer = Fields.of("images", await self.call("POST", "/v1/look-ups", content=content))
+            found += map(FoundImage.of, answer.objects("images"))
+        return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
         """Return the proof file of one claim of a pixel hash or file hash, under the tip; NotFoundError without one."""
@@ -352,6 +359,23 @@ class NodeApi(Connection):
         from ...wire.object_frames import join_objects
 
         await self._request("POST", "/v1/objects", body=join_objects(files), content_type=OCTETS)
+
+    async def put_references(self, key: LedgerKey, references: Mapping[bytes, bytes]) -> int:
+        """Hand in references by file hash, of images that `key` registered first; return how many the node holds.
+
+        See `media.matching.reference.make_reference`. A node of commit a9bab1c holds none.
+        """
+        from ...wire.reference_frames import REFERENCES_MAX, sign_references
+
+        items, held, network_id = list(references.items()), 0, (await self.status()).network_id
+        for start in range(0, len(items), REFERENCES_MAX):
+            body = sign_references(key, network_id, dict(items[start : start + REFERENCES_MAX]))
+            try:
+                answer = await self._request("POST", "/v1/references", body=body, content_type=OCTETS)
+            except NotFoundError:
+                return 0
+            held += Fields.of("references", answer).number("held")
+        return held
 
     async def role_proof(self, role: str, key: bytes) -> bytes:
         """Return the encoded proof of a key's role."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any, Final, Self
 
+from ....consensus.publication import FileState
 from .answers import Fields
+
+_FILE_STATES: Final = {state.value: state for state in FileState}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,13 +74,20 @@ class FoundImage:
     result: str
     headline: str
     claims: int
+    file_state: FileState | None = None
+    """Of the file of its oldest claim. None if it is not registered, and from a node of commit a9bab1c."""
+    file_author: bytes | None = None
+    """The key that registered that file first."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
         """Read one entry."""
+        file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
         return cls(
             hash=fields.hash("hash"),
             result=fields.text("result"),
             headline=fields.text("headline"),
             claims=fields.number("claims"),
+            file_state=None if file is None else _FILE_STATES.get(file.text("state")),
+            file_author=None if file is None else file.hash("author"),
         )

@@ -88,7 +88,7 @@ def can_start() -> bool:
 
 
 def _packed(found: ImageFacts | BatchRejected) -> bytes:
-    if isinstance(found, BatchRejected) or found.watermark is not None or found.model is not None:
+    if isinstance(found, BatchRejected) or found.watermark or found.model or found.disclosures:
         return REFUSED  # the parent examines these again
     return FACTS.pack(
         *(found.pixel_hash, found.file_hash, found.look),

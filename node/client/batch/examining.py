@@ -15,6 +15,7 @@ from ....media.files.source import Source
 from ....media.pixels.frames import is_large
 from ....media.pixels.image import ImageRejected, Pixels, decode_image, file_hash, pixel_hash
 from ....media.pixels.perceptual import perceptual_hash
+from ....media.pixels.plain_png import has_only_pixels
 from ....media.pixels.small_pictures import read_together
 from .source import BatchRejected
 from .watermarks import WatermarkFacts, examine_watermark, read_model
@@ -45,6 +46,8 @@ class ImageFacts:
     """None unless a manifest in the file names one."""
     model: Model | None = None
     """The model that its manifest names."""
+    disclosures: tuple[str, ...] = ()
+    """Kinds of private data in its metadata, in words."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -115,4 +118,13 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
         media_type=pixels.media_type,
         watermark=examine_watermark(file.data, pixels, digest),
         model=read_model(file.data),
+        disclosures=_disclosures(file.data),
     )
+
+
+def _disclosures(data: bytes) -> tuple[str, ...]:
+    if has_only_pixels(data):  # spares batches of small faces the readers of metadata
+        return ()
+    from ....media.marks.facts.disclosures import find_disclosures
+
+    return find_disclosures(data)

@@ -92,6 +92,10 @@ class BatchFolder:
     """Where the images are when `path` does not lead to them."""
     marked_model: Model | None = None
     """The model that the manifests of all images name, if the batch's model is taken from them."""
+    disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """Kinds of private data in the metadata of a plain folder's images, each with the files that have it."""
+    has_indices_from_names: bool = False
+    """Whether the records' generator indices are the numbers in the file names of a plain folder."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
@@ -204,8 +208,18 @@ def _read_plain(
         litter=source.litter,
         seeds=runs if len(runs) > 1 else (),
         warnings=watermarks.warnings,
+        disclosures=_disclosures(source, images),
+        has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
     return _with_marked_model(folder, {image.model for image in images})
+
+
+def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    found: dict[str, list[str]] = {}
+    for image in images:
+        for what in image.disclosures:
+            found.setdefault(what, []).append(source.describe(image.name))
+    return tuple((what, tuple(names)) for what, names in found.items())
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:

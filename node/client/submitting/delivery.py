@@ -13,12 +13,14 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
+from ....consensus.publication import Publication
 from ..base.answers import Receipt
 from ..base.errors import CheckFailedError, ClientError, NotFoundError, RefusedError
 from ..base.http import NodeRefused
 from ..base.threads import in_thread
 from .objects import send_objects
 from .submission import MISSING, Item, Part, SubmissionReceipt, part_header, split
+from .unpublished import ALREADY_PUBLIC, find_public, publication_of, send_references
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -77,6 +79,7 @@ class Delivery:
         self._folder = folder
         self._on_progress = on_progress
         self._key: LedgerKey | None = None
+        self._warnings: list[str] = []
         self.receipt: SubmissionReceipt | None = None
         """What is known so far; there as soon as the node has named its network."""
 
@@ -88,6 +91,8 @@ class Delivery:
         """
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         await in_thread(self._prepare, await self._client.genesis())
+        if self._folder is not None and self.draft.publication is not Publication.PUBLISHED:
+            self._warnings += await find_public(self._client, self._folder, self.draft.publication)
         try:
             await self._say_all()
             await self._send_while(self._wait(wait))
@@ -146,7 +151,7 @@ class Delivery:
             parts=self._part_items,
             objects=self._objects,
             left_out=() if self._folder is None else self._folder.omitted,
-            warnings=() if self._folder is None else self._folder.warnings,
+            warnings=() if self._folder is None else (*self._folder.warnings, *self._warnings),
         )
         return self.receipt
 
@@ -191,21 +196,30 @@ class Delivery:
 
         async def others() -> Sequence[bytes]:
             found = await self._client.batches_by_root(self.draft.author, part.records_root)
-            return [other for other in found if await self._has_seed_of(other, header)]
+            return [other for other in found if await self._can_reuse(other, header)]
 
         await self._say(item, part.payload, header, kept=kept, others=others)
 
-    async def _has_seed_of(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Tell whether an earlier batch of the same records has a part's seed; without it, no watermark leads there."""
+    async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
+        """Tell whether an earlier batch of the same records makes as much public as a part, and has its seed.
+
+        Without the seed, no watermark leads there.
+        """
         from ....consensus.statement import ABSENT
 
-        if header.seed_commitment == ABSENT:
-            return True
         try:
             batch = (await self._client.statement(statement_id)).content.get("batch")
         except NotFoundError:
             return False
-        return isinstance(batch, dict) and batch.get("seed_commitment") == header.seed_commitment.hex()
+        if not isinstance(batch, dict):  # it was pruned
+            return header.seed_commitment == ABSENT
+        earlier, chosen = await publication_of(self._client, batch), self.draft.publication
+        if earlier.openness > chosen.openness and not self._warnings:
+            self._warnings.append(ALREADY_PUBLIC[earlier].format(names=f"batch {statement_id.hex()}"))
+        has_seed = (
+            header.seed_commitment == ABSENT or batch.get("seed_commitment") == header.seed_commitment.hex()
+        )
+        return has_seed and earlier.openness >= chosen.openness
 
     async def _say(
         self,
@@ -320,6 +334,10 @@ class Delivery:
         leaves = draft.public or draft.sealed
         if not leaves or not wanted:
             self._objects = {"sent": 0, "skipped": "not asked for" if leaves else "a private batch"}
+            return
+        if draft.publication is Publication.UNPUBLISHED:
+            records = self._group.records()
+            self._objects = await send_references(self._client, draft, records, self._folder, self._author())
             return
         # Viewers need the files: each submission sees to it that the node has them.
         # A node that lacked a statement may lack the images too: it is another one, or has deleted them as stray.

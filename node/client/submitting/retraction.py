@@ -7,10 +7,34 @@ from typing import TYPE_CHECKING
 from ....consensus.base.errors import DecodeError
 from ....consensus.payloads import Retract
 from ..base.errors import RefusedError, UsageError
+from .targets import Target, claims_of, is_administrator
 
 if TYPE_CHECKING:
     from ..base.api import NodeApi
     from .outbox import Outbox
+
+
+async def find_retracted(
+    client: NodeApi, target: Target, *, key: bytes, record: int | None
+) -> tuple[bytes, int | None]:
+    """Return the statement and record that a target names: of an image, the key's oldest claim, else the oldest of all.
+
+    Raises:
+        UsageError: a record is given with an image.
+        RefusedError: the key did not register the image and is no administrator's.
+    """
+    claims = await claims_of(client, target)
+    if not claims:
+        return target.digest, record
+    if record is not None:
+        raise UsageError("--record goes with the id of a batch, not with an image or its hash")
+    claim = next((item for item in claims if item.author == key), None)
+    if claim is None and not await is_administrator(client, key):
+        raise RefusedError(
+            f"this image was registered by key {claims[0].author.hex()}",
+            advice="only that key or an administrator can withdraw it",
+        )
+    return (claim or claims[0]).batch, (claim or claims[0]).record
 
 
 async def draft_retraction(

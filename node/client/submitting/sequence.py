@@ -32,6 +32,8 @@ class Submitter:
     on_progress: Progress = lambda _step, _done, _total: None
     on_failure: Callable[[ClientError, SubmissionReceipt | None], object] = lambda _error, _receipt: None
     """Called before a failed delivery raises its error, with the receipt so far if the node acknowledged a part."""
+    on_warning: Callable[[str], object] = lambda _warning: None
+    """Called before anything is sent, with each warning that needs no node. The receipt has all."""
 
     async def submit(
         self,
@@ -44,13 +46,18 @@ class Submitter:
         private: bool,
         encrypt: bool,
         upload: bool,
+        unpublished: bool = False,
         model: Model | None = None,
     ) -> SubmissionReceipt:
         """Keep a batch in the outbox and deliver it. `author` is the public key; `key_name` is kept for resuming."""
+        from ..batch.choices import choose
         from ..batch.named_model import with_model
         from ..batch.sealing import sealed_records
 
         folder = with_model(folder, model)
+        folder = choose(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
+        for warning in folder.warnings:
+            self.on_warning(warning)
         draft = make_draft(
             folder,
             author=author,
@@ -60,10 +67,11 @@ class Submitter:
             wait=wait,
             with_objects=upload,
             sealed=encrypt,
+            unpublished=unpublished,
         )
         records = await in_thread(sealed_records, folder, self.open_key()) if encrypt else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
-        if model is not None and not set(folder.stages) <= set(group.draft().stages):
+        if model is not None and not set(draft.stages) <= set(group.draft().stages):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with another model or with none",
                 advice="a registration cannot be changed; leave out --model to get its receipt",

@@ -32,6 +32,8 @@ class Item:
 ITEMS: Final = (
     Item(name="hidden", is_merged=True),
     Item(name="objects", is_merged=True),
+    Item(name="references", is_merged=True),
+    Item(name="erasures"),
     Item(name="images", is_merged=True),
     Item(name="config.toml", saved_as="saved-config.toml"),  # a node started on the backup must not use it
     Item(name="api-token"),

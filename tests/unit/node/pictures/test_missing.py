@@ -3,6 +3,7 @@
 import pytest
 
 from facechain.consensus.payloads import Retract
+from facechain.node.blocks.pruned_body import PrunedBody
 from facechain.node.chain.state import ChainState
 from facechain.node.pictures import missing
 from facechain.node.pictures.folders import ImageFolders
@@ -78,6 +79,8 @@ def test_what_was_withdrawn_goes_and_is_not_asked_for(place, is_pruned):
     block = place.mine(batch)
     place.fetch(*files, time_s=block.header.time_ms // 1_000)
     if is_pruned:
+        kept = PrunedBody.of(block.body).encode()
+        place.chain.store.transact(lambda writer: writer.put(Table.PRUNED, block.hash, kept))
         place.chain.store.transact(lambda writer: writer.delete(Table.BODIES, block.hash))
         place.chain.pruned_below = 2
     for record, left in ((1, [True, False, True]), (None, [False] * 3)):

@@ -1,0 +1,61 @@
+"""`facechain erase`: have every node delete the files of an image or a batch."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from ..common.keyring import Passphrases, open_key
+from ..common.options import examples, signing_options
+from ..common.output import emit, say
+from ..common.statements import read_target, receipt_json, receipt_lines
+
+if TYPE_CHECKING:
+    from ...node.settings.data_dir import DataDir
+
+
+@click.command(
+    short_help="Delete the files of an image or a batch on all nodes.",
+    epilog=examples("facechain erase image.png --key alice --wait 1", "facechain erase 9d3e…01 --key admin"),
+)
+@click.argument("target", metavar="IMAGE|HASH|BATCH")
+@signing_options
+def erase(
+    *,
+    target: str,
+    key: str,
+    passphrase_file: Path | None,
+    data_dir: DataDir,
+    api: str,
+    wait: int,
+    timeout: float,
+    as_json: bool,
+) -> None:
+    """Delete the file of a registered image, or all files of a batch, on all nodes. This cannot be undone.
+
+    Nodes delete the file, its thumbnail, its manifest and its reference, and never accept or fetch it again. The
+    registration stays valid, and audits say that the file was erased. The key must have registered the file first, or
+    be an administrator's.
+    """
+    from ...node.client.base.access import ask_node
+    from ...node.client.submitting import erasure
+    from ...node.client.submitting.authoring import Author, known_network
+    from ...node.client.submitting.outbox import Outbox
+
+    wanted, outbox = read_target(target), Outbox.of(data_dir)
+    opened = open_key(data_dir, key, Passphrases(file=passphrase_file))
+    author = Author(key=opened, network_id=known_network(data_dir))
+    done = ask_node(
+        api,
+        data_dir,
+        lambda client: erasure.erase(client, outbox, author, wanted, wait=wait, timeout_seconds=timeout),
+    )
+    for warning in done.warnings:
+        say(f"warning: {warning}")
+    receipts = [receipt_json(status) for status in done.statements]
+    content = {**receipts[-1], "statements": receipts, "files": done.files, "warnings": list(done.warnings)}
+    lines = [line for status in done.statements for line in receipt_lines("erasure", status)]
+    files = f"{done.files:,} {'file' if done.files == 1 else 'files'}"
+    emit(content, as_json=as_json, lines=[*lines, "", f"Each node deletes {files} when it has that block."])

@@ -1,0 +1,106 @@
+"""Which files and references a node accepts: those that the author of their oldest claim wants it to have."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cached_property
+
+from aiohttp import web
+
+from ....consensus.base.errors import DecodeError
+from ....consensus.publication import FileState
+from ....consensus.statement import Statement
+from ....media.matching.reference import REFERENCE_BYTES_MAX
+from ...pictures.block_images import batch_files
+from ...proofs.file_states import BatchChoice, FileStatus
+from ...wire.reference_frames import read_references
+from ..base.objects import no_room
+from ..base.parameters import read_body
+from ..base.problems import ApiProblem, problem_of
+from ..base.snapshot import Snapshot
+from .context import ApiContext, context_of
+
+Waiting = Sequence[tuple[Statement, Statement | None]]
+"""The batches in the mempool, each with its model's stage if that waits too."""
+
+
+def waiting_batches(context: ApiContext) -> Waiting:
+    """Read the mempool. Call it before taking a snapshot: a statement leaves it only after its block is stored."""
+    pool = context.node.pool
+    found = (pool.get(leaf) for leaf in pool.leaves())
+    return [(item, pool.get_by_id(item.header.batch.model)) for item in found if item and item.header.batch]
+
+
+@dataclass(frozen=True)
+class Acceptance:
+    """The chain and the mempool as one request sees them."""
+
+    snapshot: Snapshot
+    waiting: Waiting
+
+    @cached_property
+    def _waiting_files(self) -> list[tuple[frozenset[bytes], BatchChoice]]:
+        return [
+            (frozenset(batch_files(batch)), BatchChoice.of(self.snapshot.chain, batch.header, model))
+            for batch, model in self.waiting
+        ]
+
+    def status(self, digest: bytes) -> FileStatus | None:
+        """Return how a file stands; None if no batch has it."""
+        choices = [choice for files, choice in self._waiting_files if digest in files]
+        return self.snapshot.files.status(self.snapshot.chain, digest, choices)
+
+    def check(self, digest: bytes, *, is_encrypted: bool) -> None:
+        """Raise ApiProblem unless it is a plain file that is published, or an encrypted one of a private batch."""
+        status = self.status(digest)
+        state = None if status is None else status.state
+        if state in {FileState.ERASED, FileState.WITHDRAWN}:
+            text = f"the file {digest.hex()} was {state}, so nodes no longer accept it"
+            raise ApiProblem(410, str(state), text, got=digest.hex())
+        if state is FileState.UNPUBLISHED:
+            text = f"whoever first registered the file {digest.hex()} has not published it, so nodes do not accept it"
+            raise ApiProblem(403, "not-published", text, got=digest.hex())
+        if state is not (FileState.PRIVATE if is_encrypted else FileState.PUBLISHED):
+            raise not_public(digest)
+
+    def takes_reference(self, digest: bytes, author: bytes) -> bool:
+        """Tell whether a key may say what an image looks like: a false reference would confirm false matches."""
+        status = self.status(digest)
+        return status is not None and status.author == author and status.state is not FileState.ERASED
+
+
+def not_public(digest: bytes) -> ApiProblem:
+    """Return the answer to an image that nobody registered for all to see."""
+    return ApiProblem(
+        403,
+        "not-registered",
+        "expected the image of a public batch that is registered or waits here, or an encrypted one of a private "
+        "batch; submit the batch first",
+        got=digest.hex(),
+    )
+
+
+async def post_references(request: web.Request) -> web.Response:
+    """Keep the references of the signer's own images, and answer how many those are."""
+    context = context_of(request)
+    body = await read_body(request, context.config.read_body_seconds)
+    references, waiting = context.references, waiting_batches(context)
+    network_id = context.node.chain.genesis.network_id
+    try:
+        author, sent = await context.reader.run(
+            lambda: read_references(body, network_id, max_bytes=REFERENCE_BYTES_MAX)
+        )
+    except DecodeError as error:
+        raise problem_of(error) from error
+
+    def choose(snapshot: Snapshot) -> dict[bytes, bytes]:
+        acceptance = Acceptance(snapshot, waiting)
+        return {name: data for name, data in sent.items() if acceptance.takes_reference(name, author)}
+
+    own, now_s = await context.reader.view(choose), context.node.now_ms() // 1_000
+    try:
+        is_kept = references is not None and await context.reader.run(lambda: references.keep(own, now_s))
+    except OSError as error:
+        raise no_room(error, len(body)) from error
+    return web.json_response({"held": len(own) if is_kept else 0})

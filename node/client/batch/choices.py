@@ -1,0 +1,43 @@
+"""A batch under its submitter's choice of what becomes public."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.publication import Publication
+from ....consensus.records import Records
+from ....media.files.finder import listed
+from .source import BatchRejected
+
+if TYPE_CHECKING:
+    from .folder import BatchFolder
+
+DISCLOSED: Final = (
+    "every node will publish the {what} in these files: {names}. "
+    "Submit with --unpublished to keep files off the nodes; `facechain erase` deletes those that are there"
+)
+
+
+def choose(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
+    """Return the batch as it is submitted: with warnings about what its files disclose, or without its file names.
+
+    Raises:
+        BatchRejected: it is to be unpublished, but its seed lets anyone generate the images again.
+    """
+    publication = Publication.UNPUBLISHED if unpublished else Publication.PUBLISHED
+    if private or not folder.public:
+        publication = Publication.PRIVATE
+    if publication is Publication.PUBLISHED:
+        found = folder.disclosures if upload else ()
+        warnings = (DISCLOSED.format(what=what, names=listed(names)) for what, names in found)
+        return replace(folder, warnings=(*folder.warnings, *warnings))
+    if publication is Publication.UNPUBLISHED and folder.micro_batch:
+        raise BatchRejected(
+            f"{folder.path} is a produced batch, whose seed would be public and lets anyone generate its images",
+            advice="submit it with --private",
+        )
+    if not folder.has_indices_from_names:
+        return folder
+    records = (replace(record, generator_index=number) for number, record in enumerate(folder.records))
+    return replace(folder, records=Records.of(records), has_indices_from_names=False)

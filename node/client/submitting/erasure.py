@@ -1,0 +1,132 @@
+"""Asking all nodes to erase the files of an image or a batch.
+
+The chain accepts such a request from anyone, and nodes ignore one that does not count. So it is checked here first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from ....consensus.kinds import Kind
+from ....consensus.publication import Erasure
+from ..base.errors import NotFoundError, RefusedError, UsageError
+from .targets import Claim, Target, claims_of, is_administrator
+
+if TYPE_CHECKING:
+    from ..base.answers import StatementStatus
+    from ..base.api import NodeApi
+    from .authoring import Author
+    from .outbox import Outbox
+
+OLD_NODE: Final = (
+    "the node that was asked runs a release without erasure, and keeps its files until it is upgraded"
+)
+WHO_MAY: Final = "only the key that registered a file first, or an administrator, can erase it"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ErasureReceipt:
+    """What an erasure covers, and how far its statements have come."""
+
+    statements: tuple[StatementStatus, ...]
+    """One for each batch, or for each file of an image."""
+    files: int
+    warnings: tuple[str, ...]
+    """About files that are not erased."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Plan:
+    requests: tuple[Erasure, ...]
+    files: int
+    warnings: tuple[str, ...] = ()
+
+
+async def erase(
+    client: NodeApi, outbox: Outbox, author: Author, target: Target, *, wait: int, timeout_seconds: float
+) -> ErasureReceipt:
+    """Erase the files of an image, a batch or a receipt's group; with `wait`, return once so many blocks confirm it.
+
+    Raises:
+        NotFoundError: the node knows no such image or batch.
+        UsageError: the target is another kind of statement.
+        RefusedError: the key cannot erase any of the files, or the batch is not in a block yet.
+    """
+    clock = asyncio.get_running_loop().time
+    deadline = clock() + timeout_seconds
+    await author.greet(client)
+    key = author.key.public
+    is_admin = await is_administrator(client, key)
+    if claims := await claims_of(client, target):
+        plans = [await _plan_image(client, target, claims, None if is_admin else key)]
+    else:
+        batches = outbox.parts_of(target.digest) or (target.digest,)
+        plans = [await _plan_batch(client, batch, None if is_admin else key) for batch in batches]
+    warnings = tuple(dict.fromkeys(text for plan in plans for text in plan.warnings))
+    requests = [request for plan in plans for request in plan.requests]
+    if not requests:
+        raise RefusedError(f"nothing was erased: {'; '.join(warnings)}", advice=WHO_MAY)
+    sent = [await author.say(client, Kind.CANCEL, item.payload(), wait=0, timeout=0) for item in requests]
+    if wait:
+        sent = [
+            await client.wait(item.id, confirmations=wait, timeout_seconds=deadline - clock())
+            for item in sent
+        ]
+    return ErasureReceipt(statements=tuple(sent), files=sum(plan.files for plan in plans), warnings=warnings)
+
+
+async def _plan_image(client: NodeApi, target: Target, claims: list[Claim], key: bytes | None) -> _Plan:
+    """Name the oldest claim of each file with these pixels. `key` is None for an administrator."""
+    requests, warnings = [], []
+    for file_hash, pixel_hash in {claim.file_hash: claim.pixel_hash for claim in claims}.items():
+        oldest = next(iter(await claims_of(client, Target(digest=file_hash))), None)
+        # Anyone can register these pixels with the hash of an unrelated file, which must not be erased for that.
+        if oldest is None or (oldest.pixel_hash != pixel_hash and file_hash != target.digest):
+            continue
+        if key in {None, oldest.author}:
+            requests.append(Erasure(batch=oldest.batch, record=oldest.record))
+        else:
+            warnings.append(
+                f"the file {file_hash.hex()} stays, since key {oldest.author.hex()} registered it first"
+            )
+    if requests and all(item.file_state is None for item in await client.find([claims[0].file_hash])):
+        warnings.append(OLD_NODE)
+    return _Plan(requests=tuple(requests), files=len(requests), warnings=tuple(warnings))
+
+
+async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan:
+    try:
+        found = await client.statement(batch)
+    except NotFoundError as error:
+        raise NotFoundError(
+            f"the node knows no batch and no registered image with the hash {batch.hex()}",
+            advice="check the hash; a new image is found once it is in a block",
+        ) from error
+    if found.height is None:
+        raise RefusedError(
+            f"batch {batch.hex()} is not in a block yet", advice="try again after the next block"
+        )
+    request, author = Erasure(batch=batch), found.content.get("author")
+    if author is None:
+        warning = (
+            f"the node has pruned batch {batch.hex()}, so it is not known which files this covers; {WHO_MAY}"
+        )
+        return _Plan(requests=(request,), files=0, warnings=(warning,))
+    if found.content.get("batch") is None:
+        raise UsageError(f"statement {batch.hex()} is no batch, so it has no files to erase")
+    if key is not None and author != key.hex():
+        return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
+    files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))
+    others = sum(item.file_author is not None and item.file_author.hex() != author for item in files)
+    warnings = [OLD_NODE] if all(item.file_state is None for item in files) else []
+    if others:
+        warnings.append(
+            f"{others} of the {len(files)} files of the batch stay, since other keys registered them first"
+        )
+    return _Plan(
+        requests=(request,) if others < len(files) else (),
+        files=len(files) - others,
+        warnings=tuple(warnings),
+    )

@@ -1,0 +1,71 @@
+"""What `retract` and `erase` are given: the id of a statement, or an image or its hash."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from ..base.errors import NotFoundError, RefusedError
+
+if TYPE_CHECKING:
+    from ..base.api import NodeApi
+    from ..base.images import Registration
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """An id or hash, or the hashes of an image file."""
+
+    digest: bytes
+    """Of a file: its file hash."""
+    pixel_hash: bytes | None = None
+    is_file: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Claim:
+    """A registration whose record the node still has."""
+
+    author: bytes
+    batch: bytes
+    record: int
+    pixel_hash: bytes
+    file_hash: bytes
+
+
+async def claims_of(client: NodeApi, target: Target) -> list[Claim]:
+    """Return the registrations of an image, the oldest first; none if the target may be the id of a statement.
+
+    Raises:
+        NotFoundError: the target is a file that is not registered.
+        RefusedError: the node has pruned a registration.
+    """
+    found = () if target.pixel_hash is None else await client.registrations(target.pixel_hash)
+    found = found or await client.registrations(target.digest)
+    if target.is_file and not found:
+        raise NotFoundError(
+            "this image is not registered in a block",
+            advice="wait for its block; for an edited copy, give the hash that `facechain audit` prints",
+        )
+    return [_claim(item) for item in found]
+
+
+async def is_administrator(client: NodeApi, key: bytes) -> bool:
+    """Tell whether a key has the role admin."""
+    roles = await client.roles(None)
+    return any((entry.role, entry.key, entry.held) == ("admin", key, True) for entry in roles.entries)
+
+
+def _claim(item: Registration) -> Claim:
+    if not (item.author and item.batch and item.pixel_hash and item.file_hash) or item.record is None:
+        raise RefusedError(
+            f"the node has pruned block {item.height}, which registers this image",
+            advice="ask a node that keeps all blocks with --api, or give the id of the batch",
+        )
+    return Claim(
+        author=item.author,
+        batch=item.batch,
+        record=item.record,
+        pixel_hash=item.pixel_hash,
+        file_hash=item.file_hash,
+    )

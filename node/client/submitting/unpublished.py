@@ -1,0 +1,89 @@
+"""The steps of a submission whose files are not published: references for the node, and what is public already."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from ....consensus.publication import FileState, Publication
+from ....media.files.finder import listed
+from ..base.errors import ClientError, NotFoundError, RefusedError
+from ..base.threads import in_thread
+
+if TYPE_CHECKING:
+    from ....consensus.base.signing import LedgerKey
+    from ....consensus.records import Records
+    from ..base.api import NodeApi
+    from ..batch.folder import BatchFolder
+    from .outbox import Draft
+
+REFERENCES_AT_ONCE: Final = 64
+
+ALREADY_PUBLIC: Final = {
+    Publication.PUBLISHED: (
+        "already public, which this submission does not undo: {names}. `facechain erase` deletes the files on all nodes; "
+        "their perceptual hashes stay on the chain"
+    ),
+    Publication.UNPUBLISHED: "the perceptual hashes are already public, which this submission does not undo: {names}",
+}
+
+
+async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
+    """Return warnings about the images of which the chain already shows more than `chosen` would."""
+    try:
+        found = await client.find(list(folder.records.pixel_hashes()))
+    except (NotFoundError, RefusedError):  # a node of commit 7d22a30
+        return []
+    shown = {
+        FileState.PUBLISHED: Publication.PUBLISHED,
+        FileState.UNPUBLISHED: Publication.UNPUBLISHED,
+    }
+    names: dict[Publication, list[str]] = {}
+    for name, item in zip(folder.names, found, strict=False):
+        earlier = None if item.file_state is None else shown.get(item.file_state)
+        if earlier is not None and earlier.openness > chosen.openness:
+            names.setdefault(earlier, []).append(_describe(folder, name))
+    return [ALREADY_PUBLIC[earlier].format(names=listed(some)) for earlier, some in names.items()]
+
+
+def _describe(folder: BatchFolder, name: str) -> str:
+    if folder.source is not None:
+        return folder.source.describe(name)
+    return str(folder.path if len(folder.names) == 1 else folder.path / name)
+
+
+async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
+    """Return the choice of a batch, from what the node says of its header."""
+    stage = None
+    if batch.get("public") and isinstance(model := batch.get("model"), str):
+        stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
+    details = stage.get("details", {}) if isinstance(stage, dict) else {}
+    return Publication.of(public=bool(batch.get("public")), model_details=details.items())
+
+
+async def send_references(
+    client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
+) -> dict[str, Any]:
+    """Hand the node a reference of each image, and return what a receipt says about the files."""
+    from ..batch.folder import read_batch
+
+    held, why = 0, "the files are not published"
+    try:
+        if folder is None:
+            folder = await in_thread(read_batch, Path(draft.path), skip_damaged=True)
+        made = _references(folder, frozenset(records.file_hashes()))
+        while some := await in_thread(dict, islice(made, REFERENCES_AT_ONCE)):
+            held += await client.put_references(key, some)
+    except ClientError as error:
+        why += f"; not all references were sent: {error.diagnostics()}"
+    return {"sent": 0, "skipped": why, "references": held}
+
+
+def _references(folder: BatchFolder, wanted: frozenset[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    from ....media.matching.reference import make_reference
+    from ....media.pixels.image import decode_image
+    from ..batch.folder import read_objects
+
+    return ((digest, make_reference(decode_image(data))) for digest, data in read_objects(folder, wanted))

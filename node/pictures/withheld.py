@@ -1,0 +1,51 @@
+"""The files that a node hands to nobody: those that its operator hides, and those that the chain says not to publish."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from pathlib import Path
+
+from ...consensus.publication import FileState
+from ..chain.state import ChainState
+from ..keys.sealed_files import MAGIC, is_sealed
+from ..proofs.file_states import FileStates
+from .folders import ImageFolders
+from .hidden import HiddenPictures
+
+
+class WithheldFiles(HiddenPictures):
+    """Hidden, erased, withdrawn and unpublished files, and plain ones of private batches.
+
+    Calls read the store; make them in an executor.
+    """
+
+    def __init__(
+        self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
+    ) -> None:
+        """`folder` is that of the hidden ones. `held` shows which files of private batches are encrypted."""
+        super().__init__(folder)
+        self._chain = chain
+        self._held = held
+        self._states = FileStates()
+
+    def __contains__(self, digest: bytes) -> bool:
+        return super().__contains__(digest) or bool(self._by_chain((digest,)))
+
+    def among(self, digests: Collection[bytes]) -> set[bytes]:
+        """Return which of these files are withheld."""
+        return super().among(digests) | self._by_chain(digests)
+
+    def _by_chain(self, digests: Collection[bytes]) -> set[bytes]:
+        with self._chain.snapshot() as chain:
+            states = [(digest, self._states.state(chain, digest)) for digest in digests]
+        return {
+            digest
+            for digest, state in states
+            if state is not None
+            and (state.is_withheld or (state is FileState.PRIVATE and self._is_plain(digest)))
+        }
+
+    def _is_plain(self, digest: bytes) -> bool:
+        """Such a file was accepted for a stranger's public batch, before this node knew of the older private one."""
+        head = None if self._held is None else self._held.get(digest, size=len(MAGIC))
+        return head is not None and not is_sealed(head)

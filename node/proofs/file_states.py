@@ -1,0 +1,123 @@
+"""What a node may do with an image file, according to the chain.
+
+Anyone can register any hash, so only the claims of the key that registered a file first count.
+Calls read the store; make them in an executor.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from threading import Lock
+from typing import Final
+
+from ...consensus.payloads import Stage
+from ...consensus.publication import FileState, Publication
+from ...consensus.state import StateView
+from ...consensus.statement import ABSENT, Statement, StatementHeader
+from ..blocks.index import ChainReader, Place
+from .mentions import Mentions
+
+CLAIMS_MAX: Final = 64
+"""Registrations of one file that are looked at, the oldest first."""
+BATCHES_KEPT: Final = 4_096
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchChoice:
+    """Whose a batch is, and how much of it they made public."""
+
+    author: bytes
+    publication: Publication
+
+    @classmethod
+    def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
+        """Read a batch's header; `model` is the stage that it names, if that is not on the chain yet."""
+        batch = header.batch
+        if model is None and batch is not None and batch.public and batch.model != ABSENT:
+            found = chain.statement(batch.model)
+            model = None if found is None else found[1]
+        stage = None if model is None else model.decode_payload()
+        details = stage.details if isinstance(stage, Stage) else ()
+        is_public = batch is not None and batch.public
+        return cls(author=header.author, publication=Publication.of(public=is_public, model_details=details))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileStatus:
+    """The state of a registered file, and who decides about it."""
+
+    state: FileState
+    author: bytes
+    """Of its oldest claim."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Batch:
+    id: bytes
+    block_hash: bytes | None
+    choice: BatchChoice
+    tip: bytes = b""
+    """As of which the rest is true."""
+    withdrawn: frozenset[int | None] = frozenset()
+    erased: frozenset[int | None] = frozenset()
+    """Both hold numbers of records; None stands for all."""
+
+
+class FileStates:
+    """Answers by file hash, and remembers the batches that it has read. Threads may share it."""
+
+    def __init__(self) -> None:
+        """Remember none yet."""
+        self._batches: dict[Place, _Batch] = {}
+        self._lock = Lock()
+
+    def status(
+        self, chain: ChainReader, digest: bytes, waiting: Sequence[BatchChoice] = ()
+    ) -> FileStatus | None:
+        """Return how a file stands; None if nobody registered it. `waiting` are its batches in the mempool."""
+        places = chain.claims_of_file(digest, limit=CLAIMS_MAX)
+        claims = [(self._batch(chain, place.place), place.record) for place in places]
+        # The order of waiting batches is still open, so the one that shows least counts as the oldest.
+        choices = [batch.choice for batch, _ in claims] + sorted(
+            waiting, key=lambda item: item.publication.openness
+        )
+        if not choices:
+            return None
+        author = choices[0].author
+        own = [(batch, record) for batch, record in claims if batch.choice.author == author]
+        if any(not batch.erased.isdisjoint((None, record)) for batch, record in own):
+            state = FileState.ERASED
+        elif claims and not claims[0][0].withdrawn.isdisjoint((None, claims[0][1])):
+            state = FileState.WITHDRAWN
+        else:
+            chosen = (item.publication for item in choices if item.author == author)
+            state = FileState(max(chosen, key=lambda item: item.openness))
+        return FileStatus(state=state, author=author)
+
+    def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
+        """Return the state alone."""
+        found = self.status(chain, digest)
+        return None if found is None else found.state
+
+    def _batch(self, chain: ChainReader, place: Place) -> _Batch:
+        kept = self._batches.get(place)
+        if kept is not None and kept.tip == chain.tip_hash():
+            return kept
+        block_hash = chain.block_hash(place.height)
+        if kept is None or kept.block_hash != block_hash:
+            statement_id, header = chain.header_at(place)
+            kept = _Batch(id=statement_id, block_hash=block_hash, choice=BatchChoice.of(chain, header))
+        entry = StateView(chain.reader).stage(kept.id)
+        is_withdrawn = entry is not None and entry.retracted_height > 0
+        kept = replace(
+            kept,
+            tip=chain.tip_hash(),
+            withdrawn=frozenset((None,) if is_withdrawn else Mentions(chain).withdrawals(kept.id)),
+            erased=frozenset(chain.erasures_of(kept.id)),
+        )
+        with self._lock:
+            self._batches[place] = kept
+            if len(self._batches) > BATCHES_KEPT:
+                del self._batches[next(iter(self._batches))]
+        return kept

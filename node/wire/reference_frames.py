@@ -1,0 +1,41 @@
+"""The body of `POST /v1/references`: an author's key, its signature, and references behind the hashes of their files."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from ...consensus.base.errors import DecodeError
+from ...consensus.base.hashing import HASH_BYTES, tagged_hash
+from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
+from .object_frames import join_objects, split_objects
+
+REFERENCES_MAX: Final = 64
+"""In one request."""
+
+_TAG: Final = "facechain/references/v1"
+_KEY_BYTES: Final = 32
+_HEAD_BYTES: Final = _KEY_BYTES + 64
+
+
+def sign_references(key: LedgerKey, network_id: bytes, references: Mapping[bytes, bytes]) -> bytes:
+    """Return the body for references by file hash."""
+    frames = join_objects(digest + data for digest, data in references.items())
+    return key.public + key.sign(Purpose.API, network_id, tagged_hash(_TAG, frames)) + frames
+
+
+def read_references(body: bytes, network_id: bytes, *, max_bytes: int) -> tuple[bytes, dict[bytes, bytes]]:
+    """Return who signed a body, and its references by file hash.
+
+    Raises:
+        DecodeError: the signature is not valid, or a limit is exceeded.
+    """
+    author, signature, frames = body[:_KEY_BYTES], body[_KEY_BYTES:_HEAD_BYTES], body[_HEAD_BYTES:]
+    if not frames or not verify_signature(
+        author, signature, Purpose.API, network_id, tagged_hash(_TAG, frames)
+    ):
+        raise DecodeError("references", expected="a key, its signature and references", got="other bytes")
+    items = split_objects(frames, max_objects=REFERENCES_MAX, max_bytes=HASH_BYTES + max_bytes)
+    if any(len(item) <= HASH_BYTES for item in items):
+        raise DecodeError("reference", expected="a file hash and an image", got="fewer bytes")
+    return author, {item[:HASH_BYTES]: item[HASH_BYTES:] for item in items}

@@ -1,0 +1,156 @@
+"""Batches whose files are not published, and what `submit` says about each choice."""
+
+import io
+import json
+
+import pytest
+from PIL import Image
+from PIL.PngImagePlugin import PngInfo
+
+from facechain.cli.main import run
+from facechain.consensus.publication import Erasure
+from facechain.media.matching.reference import make_reference
+from facechain.media.pixels.image import decode_image
+from facechain.node.client import AsyncNodeClient
+from facechain.node.wire.reference_frames import sign_references
+from support.chain import STRANGER, SUBMITTER
+from support.commands import output
+from support.file_requests import Authors, ask, offer, on_disk, shows
+from support.live import TOKEN, live_node
+from support.pictures import describe, make_picture
+
+SECRET, OTHER = make_picture(1), make_picture(2)
+
+
+def encoded(image, form="PNG", **options):
+    file = io.BytesIO()
+    image.save(file, form, **options)
+    return file.getvalue()
+
+
+def opened(picture):
+    return Image.open(io.BytesIO(picture.data))
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+async def test_only_its_first_author_can_publish_a_file_later(tmp_path, is_private):
+    authors = Authors()
+    own = (
+        [authors.batch(SUBMITTER, [SECRET], public=False)]
+        if is_private
+        else authors.unpublished(SUBMITTER, [SECRET])
+    )
+    copied = authors.batch(STRANGER, [SECRET, OTHER])
+    async with (
+        live_node(tmp_path / "a", authors.genesis, max_outbound=0) as first,
+        live_node(tmp_path / "b", authors.genesis, peers=[first]) as second,
+    ):
+        assert all(answer.queued for answer in await first.node.submit([copied, *own]))
+        assert await offer(first, SECRET) == 403, "also while both batches wait"
+        await authors.mine(first, *own, copied)
+        assert [await offer(first, picture) for picture in (SECRET, OTHER)] == [403, 200]
+        first.node.peering.images.uploaded.write(SECRET.file_hash, SECRET.data)  # as an older release would
+        await second.until(lambda: on_disk(tmp_path / "b", OTHER))
+        assert await second.node.fetch_image(SECRET.file_hash) is None
+        assert not on_disk(tmp_path / "b", SECRET)
+        assert not await shows(first, SECRET)
+
+        await authors.mine(first, authors.batch(SUBMITTER, [SECRET]))
+        assert await offer(first, SECRET) == 200
+        await second.until(lambda: on_disk(tmp_path / "b", SECRET))
+
+
+async def test_every_node_finds_a_copy_and_the_authors_own_confirms_it(tmp_path):
+    image = opened(make_picture(7, side=96)).resize((600, 600), Image.Resampling.BICUBIC)
+    original, copy = describe(encoded(image)), encoded(image.resize((400, 400)), "JPEG", quality=80)
+    authors = Authors()
+
+    async def detect(node, data):
+        return json.loads((await ask(node, "/v1/detect", data, kind="image/png"))[1])
+
+    async with (
+        live_node(tmp_path / "own", authors.genesis, max_outbound=0) as own,
+        live_node(tmp_path / "other", authors.genesis, peers=[own]) as other,
+        AsyncNodeClient(f"http://{own.addresses.api}", token=TOKEN) as client,
+    ):
+        receipt = await client.submit([original.data], key=SUBMITTER, unpublished=True, model="sdxl")
+        assert (receipt.objects["sent"], receipt.objects["references"]) == (0, 1)
+        pool = own.node.pool
+        await authors.mine(own, *(pool.get_by_id(item.id) for item in (*receipt.stages, *receipt.parts)))
+        await other.until(lambda: other.height == 1)
+
+        found = await detect(other, copy)
+        assert (found["registration"]["file_hash"], found["confirmed"]) == (original.file_hash.hex(), False)
+        assert any("not published" in text for text in found["not_checked"])
+        assert (await detect(own, copy))["confirmed"] is True
+        assert not await shows(own, original)
+        assert not on_disk(tmp_path / "other", original)
+
+        false = {original.file_hash: make_reference(decode_image(OTHER.data))}
+        assert await client.api.put_references(STRANGER, false) == 0
+        forged = SUBMITTER.public + sign_references(STRANGER, authors.genesis.network_id, false)[32:]
+        assert (await ask(own, "/v1/references", forged))[0] == 400
+
+        assert on_disk(tmp_path / "own", original)
+        erasure = Erasure(batch=receipt.parts[0].id).payload()
+        await authors.mine(own, authors.builder.statement(SUBMITTER, erasure))
+        await own.until(lambda: not on_disk(tmp_path / "own", original))
+        assert await client.api.put_references(SUBMITTER, false) == 0
+        assert (await detect(own, copy))["confirmed"] is False
+
+
+def submit(capsys, path, *options):
+    return output(capsys, "submit", "--batch", str(path), "--key", "sam", *options)
+
+
+def test_submit_warns_before_it_publishes_prompts_and_positions(tmp_path, keeper, capsys):
+    folder, text, exif = tmp_path / "images", PngInfo(), Image.Exif()
+    folder.mkdir()
+    text.add_text("parameters", "a cat\nSteps: 20, Sampler: Euler a, CFG scale: 7, Seed: 1")
+    exif.get_ifd(0x8825).update({1: "N", 2: (52.0, 31.0, 12.0)})
+    packet = (
+        b'<rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#"><rdf:Description '
+        b'xmlns:exif="http://ns.adobe.com/exif/1.0/" exif:GPSLatitude="52,31.2N"/></rdf:RDF>'
+    )
+    opened(make_picture(1)).save(folder / "prompt.png", pnginfo=text)
+    opened(make_picture(2)).save(folder / "exif.jpg", exif=exif)
+    opened(make_picture(3)).save(folder / "xmp.webp", xmp=packet)
+    opened(make_picture(4)).save(folder / "clean.jpg", comment="a caption")
+
+    assert run(["submit", "--batch", str(folder), "--dry-run"]) == 0
+    lines = capsys.readouterr().err.splitlines()
+    named = {
+        what: [
+            file.name
+            for file in sorted(folder.iterdir())
+            if any(what in line and file.name in line for line in lines)
+        ]
+        for what in ("prompts", "GPS positions")
+    }
+    assert named == {"prompts": ["prompt.png"], "GPS positions": ["exif.jpg", "xmp.webp"]}
+    assert submit(capsys, folder, "--unpublished")["warnings"] == []
+    published = submit(capsys, folder)
+    assert (len(published["warnings"]), published["resubmission"], published["objects"]["sent"]) == (
+        2,
+        False,
+        4,
+    )
+
+
+@pytest.mark.parametrize("choice", ["--unpublished", "--private", "--encrypt"])
+def test_numbers_in_names_stay_private_and_what_is_public_already_is_named(tmp_path, keeper, capsys, choice):
+    folder = tmp_path / "patients"
+    folder.mkdir()
+    for name, picture in (("19840312", SECRET), ("47110815", OTHER)):
+        (folder / f"{name}.png").write_bytes(picture.data)
+    assert submit(capsys, folder, choice)["warnings"] == []
+    for number, picture in enumerate((SECRET, OTHER)):
+        audit = output(capsys, "audit", picture.pixel_hash.hex())
+        assert audit["claims"][0]["story"]["generator_index"] == number
+
+    late = tmp_path / "late.png"
+    late.write_bytes(make_picture(3).data)
+    submit(capsys, late)
+    (warning,) = submit(capsys, late, choice)["warnings"]
+    assert warning.startswith("already public")
+    assert "late.png" in warning

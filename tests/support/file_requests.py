@@ -1,0 +1,78 @@
+"""Blocks with batches and requests about their files, on real nodes."""
+
+from __future__ import annotations
+
+import aiohttp
+
+from facechain.consensus.kinds import StageType
+from facechain.consensus.payloads import Stage
+from facechain.consensus.publication import UNPUBLISHED_DETAIL, Erasure
+from facechain.node.service import clock_ms
+from facechain.node.wire.object_frames import join_objects
+
+from .chain import STRANGER, SUBMITTER, ChainBuilder, make_genesis
+from .live import TOKEN
+from .pictures import picture_batch
+
+
+class Authors:
+    """Signs for a network in which `SUBMITTER` and `STRANGER` may both register images."""
+
+    def __init__(self):
+        self.genesis = make_genesis(time_ms=clock_ms() - 3_600_000, submitters=(SUBMITTER, STRANGER))
+        self.builder = ChainBuilder(self.genesis)
+
+    def batch(self, key, pictures, **header):
+        payload, signed = picture_batch(pictures, **header)
+        return self.builder.statement(key, payload, batch=signed)
+
+    def unpublished(self, key, pictures):
+        """Return the model's stage and the batch."""
+        stage = Stage(
+            stage_type=StageType.TRAINING,
+            artifact=bytes(32),
+            inputs=(),
+            name="m",
+            details=(UNPUBLISHED_DETAIL,),
+        )
+        model = self.builder.statement(key, stage)
+        return model, self.batch(key, pictures, model=model.id)
+
+    def erasure(self, key, batch, record=None):
+        return self.builder.statement(key, Erasure(batch=batch.id, record=record).payload())
+
+    async def mine(self, node, *statements):
+        await node.node.submit_block(self.builder.mine(statements))
+
+
+async def ask(node, path, body=None, *, method=None, kind="application/octet-stream"):
+    """Return the status and the body of an answer."""
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
+    method = method or ("GET" if body is None else "POST")
+    async with (
+        aiohttp.ClientSession(headers=headers) as session,
+        session.request(method, f"http://{node.addresses.api}{path}", data=body) as answer,
+    ):
+        return answer.status, await answer.read()
+
+
+async def offer(node, picture):
+    """Upload a file by both routes, which must agree; return the status, 200 if it is accepted."""
+    many, _ = await ask(node, "/v1/objects", join_objects([picture.data]))
+    one, _ = await ask(node, f"/v1/objects/{picture.file_hash.hex()}", picture.data, method="PUT")
+    assert one == many
+    return one
+
+
+async def shows(node, picture):
+    """Tell whether a node serves a file and its thumbnail; both must agree."""
+    file, small = [
+        (await ask(node, f"{route}/{picture.file_hash.hex()}"))[0] for route in ("/v1/objects", "/thumbnail")
+    ]
+    assert file == small
+    return file == 200
+
+
+def on_disk(folder, picture):
+    """Tell whether a data directory has a file, or its reference."""
+    return any(folder.rglob(picture.file_hash.hex()))
