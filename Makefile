@@ -46,6 +46,10 @@ test: $(VENV)/.dev ## all tests, on all cores (15 minutes on two of 2 GHz)
 	  echo 'make test: no Chromium found, so the browser tests are left out (install: apt-get install chromium)' >&2; \
 	  marks="$$marks and not browser"; \
 	fi; \
+	if ! command -v weed >/dev/null; then \
+	  echo 'make test: no SeaweedFS found, so the tests against an S3 server are left out (install: micromamba install -c conda-forge seaweedfs)' >&2; \
+	  marks="$$marks and not s3"; \
+	fi; \
 	if ! strace -qq -o /dev/null true 2>/dev/null; then \
 	  echo 'make test: no strace that may trace, so the tests of failing system calls are left out (install: apt-get install strace)' >&2; \
 	  marks="$$marks and not strace"; \

@@ -22,7 +22,7 @@ RUN /opt/build/bin/pip wheel ${PIP_ARGS} --no-deps --wheel-dir /wheels .
 
 FROM build AS build-validator
 # hadolint ignore=SC2086
-RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[c2pa]"
+RUN wheel="$(ls /wheels/*.whl)" && /opt/facechain/bin/pip install ${PIP_ARGS} "${wheel}[c2pa,s3]"
 
 FROM build-validator AS build-producer
 # hadolint ignore=SC2086

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -188,7 +188,20 @@ def _run(
     for warning in receipt.warnings:
         warn(warning)
     on_receipt(receipt)
+    _warn_of_files(receipt.objects)
     return receipt
+
+
+def _warn_of_files(objects: Mapping[str, Any]) -> None:
+    if objects.get("failed"):
+        say(
+            f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
+            "Their registration is not affected. To try again, run `facechain submit --resume`"
+        )
+    if objects.get("not_shared"):
+        say(
+            f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
+        )
 
 
 @contextmanager

@@ -168,6 +168,11 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
     ]
     if done.left_out:
         rows.append((others.replace("_", " "), ", ".join(done.left_out)))
+    if done.image_store:
+        rows.append(
+            ("not copied", f"the uploaded images in {done.image_store}; back up the bucket separately")
+        )
+        content = {**content, "image_store": done.image_store}
     files = [{"name": item.name, "files": item.files, "bytes": item.size_bytes} for item in done.files]
     emit({**content, "files": files, others: list(done.left_out)}, as_json=as_json, lines=facts(rows))
 

@@ -68,7 +68,7 @@ def _examine(settings: NodeConfig) -> list[Finding]:
 def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
     """Yield what the node says that uses the store."""
     from ...node.client.base.access import ask_node
-    from ...node.maintenance.examination import examine_checkpoint, good, problem, warning
+    from ...node.maintenance.examination import examine_checkpoint, examine_uploads, good, problem, warning
     from ...node.maintenance.running import api_address
     from .node_control import troubles
 
@@ -85,6 +85,8 @@ def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
     yield good("node", f"{user} runs, at height {status['height']}")
     for found, cure in troubles(status):
         yield problem("node", found, cure)
+    if status.get("uploads"):
+        yield from examine_uploads(status["uploads"])
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     for peer in peers["named"]:
         if not peer["connected"]:

@@ -19,7 +19,8 @@ def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
         ("receipt", f"{receipt.level} (submitted before)" if receipt.is_resubmission else receipt.level),
         ("confirmations", receipt.confirmations),
     ]
-    skipped = receipt.objects.get("skipped")
+    failed = receipt.objects.get("failed")
+    skipped = f"{failed} not uploaded" if failed else receipt.objects.get("skipped")
     rows.append(("images held by the node", f"{receipt.objects['sent']}{f' ({skipped})' if skipped else ''}"))
     if "references" in receipt.objects:
         rows.append(("references held by the node", receipt.objects["references"]))

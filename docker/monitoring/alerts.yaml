@@ -16,6 +16,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes nothing new: its disk is full or fails"
           action: "free some disk; the node goes on by itself"
+      - alert: FacechainUploadsNearlyFull
+        expr: facechain_uploads_nearly_full == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has used 80% of its space for uploaded images"
+          action: "facechain doctor says whether to raise uploaded_images_mib or to free disk space"
+      - alert: FacechainImageStoreDown
+        expr: facechain_uploads_available == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its S3-compatible image store"
+          action: "node.log has the error; the node recovers by itself"
       - alert: FacechainUpgradeNeeded
         expr: facechain_upgrade_unknown == 1
         labels: {severity: critical}

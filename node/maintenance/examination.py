@@ -9,12 +9,12 @@ from __future__ import annotations
 import shutil
 import socket
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from ...consensus.base.errors import ConsensusError
 from ..blocks.index import ChainReader
@@ -99,6 +99,20 @@ def examine_checkpoint(height: int, checkpoint_height: int | None) -> Finding:
     if height - checkpoint_height > CHECKPOINT_LAG_BLOCKS:
         return warning("checkpoint", f"{found}; proofs of newer images do not verify on other machines", cure)
     return good("checkpoint", found)
+
+
+def examine_uploads(uploads: Mapping[str, Any]) -> Iterator[Finding]:
+    """Check the space for uploaded images, and the bucket, from `uploads` in a running node's status."""
+    found = f"{uploads['bytes'] / 2**20:,.1f} of {uploads['capacity_bytes'] / 2**20:,.1f} MiB used"
+    if not uploads["nearly_full"]:
+        yield good("uploads", found)
+    elif uploads["capacity_bytes"] < uploads["quota_bytes"]:
+        yield warning("uploads", f"{found}; the disk is the limit", "free disk space, or set image_store")
+    else:
+        yield warning("uploads", found, "raise the setting uploaded_images_mib and restart the node")
+    if not uploads["available"]:
+        cure = "check the server, the bucket and the AWS_* variables; node.log has the error"
+        yield problem("image store", "not available, so images cannot be uploaded or served", cure)
 
 
 def _folder(config: NodeConfig) -> Finding:

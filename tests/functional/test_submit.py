@@ -160,7 +160,7 @@ def test_a_node_that_is_down_loses_nothing(
 
 
 def test_what_a_program_left_is_resumed_by_the_command(
-    node: ApiThread, data_dir: Path, capsys: Capture
+    keeper: ApiThread, data_dir: Path, capsys: Capture
 ) -> None:
     with (
         NodeClient(f"127.0.0.1:{free_ports(1)[0]}", data_dir=data_dir) as client,

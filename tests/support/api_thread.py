@@ -64,7 +64,7 @@ class ApiThread:
 
     async def _serve(self) -> None:
         async with self.node as running, ApiServer(running, self.config) as server:
-            self.url = server.url
+            self.server, self.url = server, server.url
             self._ready.set()
             await self._leave.wait()
 

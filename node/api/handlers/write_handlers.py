@@ -197,7 +197,10 @@ async def put_object(request: web.Request) -> web.Response:
     """Keep an image of a registered or waiting batch: a plain one if that is public, else an encrypted one."""
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
-    objects.check_size(request.content_length or 0)
+    if (
+        request.content_length or 0
+    ) > MAX_HTTP_BODY_BYTES:  # a smaller body is read, so the connection can go on
+        objects.check_size(request.content_length or 0)
     limit = max(
         objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES
     )  # aiohttp refuses a body of exactly its limit

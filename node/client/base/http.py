@@ -81,6 +81,7 @@ class NotANode(UnreachableError, AnswerError):
         """`request` is the method and the URL."""
         super().__init__(request, expected="an answer of a facechain node", got=f"status {status}")
         self.advice = advice
+        self.status = status
 
 
 class Connection:

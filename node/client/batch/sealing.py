@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from .folder import BatchFolder
 
 SEALED_BYTES_MAX: Final = 24 << 20
-"""What a node takes of one file."""
+"""What a node with the default settings accepts of one file."""
 
 
-def sealed_records(folder: BatchFolder, author: LedgerKey) -> Records:
+def sealed_records(folder: BatchFolder, author: LedgerKey, max_bytes: int = SEALED_BYTES_MAX) -> Records:
     """Return the records of an author's batch with the file hashes of its sealed images.
 
     Raises:
@@ -35,13 +35,13 @@ def sealed_records(folder: BatchFolder, author: LedgerKey) -> Records:
 
     key, names = content_key(author, folder.manifest_hash), dict[bytes, bytes]()
     for digest, data in read_objects(folder):
-        if sealed_size(len(data)) > SEALED_BYTES_MAX:
+        if sealed_size(len(data)) > max_bytes:
             file = folder.names[folder.records.file_hashes().index(digest)]
             raise BatchRejected(
                 f"{folder.path}: {file}",
-                expected=f"at most {SEALED_BYTES_MAX:,} bytes once it is encrypted",
+                expected=f"at most {max_bytes:,} bytes once it is encrypted",
                 got=f"{sealed_size(len(data)):,}",
-                advice="store it as a smaller file, or submit the batch without --encrypt",
+                advice="store it as a smaller file, or have the node's setting max_image_mib raised",
             )
         names[digest] = sha256(seal(data, key))
     return Records.of(replace(record, file_hash=names[record.file_hash]) for record in folder.records)

@@ -98,6 +98,11 @@ class Delivery:
             await self._send_while(self._wait(wait))
         finally:
             await in_thread(self._group.keep_receipt, self._note().to_json())
+        if self.draft.sealed and self._objects.get("failed"):
+            raise RefusedError(
+                f"{self._objects['failed']} of the encrypted files were not uploaded, so viewers cannot open "
+                f"them: {self._objects['skipped']}"
+            )
         return self._note()
 
     def _prepare(self, genesis: Genesis) -> None:
@@ -344,6 +349,7 @@ class Delivery:
         is_done = self._objects.get("sent") and not self._objects.get("skipped")
         if is_done and not draft.sealed and not self._has_offered:
             return
+        self._objects = {"sent": 0, "failed": self._note().images, "skipped": "the upload was interrupted"}
         self._objects = await send_objects(
             self._client,
             draft,

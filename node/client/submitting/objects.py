@@ -1,17 +1,22 @@
-"""The images of a batch, handed to the node: for its explorer, or encrypted for the batch's viewers.
+"""The upload of a batch's files to a node: plain ones for its explorer, encrypted ones for the batch's viewers.
 
-Owns the upload. What a node does not take is said in the receipt and fails nothing.
+Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not stop the
+others; a failure of the node does. Either is reported in the result and not raised.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from ...wire.limits import MAX_FILE_BYTES
 from ..base.errors import ClientError
+from ..base.http import NodeRefused, NotANode
 from ..base.threads import in_thread
 
 if TYPE_CHECKING:
@@ -28,7 +33,20 @@ GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 8 * 2**20
 """Requests on their way to a node that takes many images in one, and what one of them holds."""
 
+SMALLEST_LIMIT_BYTES: Final = 2**20
+"""Every node accepts a file of this size."""
+
+REFUSED_NAMED_MAX: Final = 3
+"""Refused files that the result names."""
+
+WHOLE_UPLOAD_CODES: Final = frozenset(
+    {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
+)
+"""Refusals that the remaining files would get, too."""
+
 Progress = Callable[[str, int, int], None]
+_File: TypeAlias = tuple[bytes, bytes]
+"""Hash and bytes."""
 
 
 async def send_objects(
@@ -40,16 +58,22 @@ async def send_objects(
     *,
     content_key: bytes | None = None,
 ) -> dict[str, Any]:
-    """Upload every image once; return `sent`, and `skipped` with the reason when not all were taken.
+    """Upload every file once; `content_key` is that of an encrypted batch.
 
-    `content_key`: that of a batch whose images are encrypted.
+    Returns `sent`, the number of files that the node holds. If it lacks any, `failed` is their number and `skipped` the
+    reason. `not_shared` counts the files that were sent and are too large to pass between nodes.
     """
     from ..batch.folder import read_batch, read_objects
 
-    hashes = list(dict.fromkeys(records.file_hashes()))
-    total = len(hashes)
-    upload = _Upload(client, total, on_progress)
+    hashes = records.file_hashes()
+    unique = list(dict.fromkeys(hashes))
+    upload = _Upload(client, len(unique), on_progress)
     try:
+        missing = await client.missing_objects(unique)
+        if missing is not None:
+            upload.count(len(unique) - len(missing))
+            if not missing:
+                return upload.result()
         if folder is None:
             folder = await asyncio.to_thread(read_batch, Path(draft.path), skip_damaged=True)
         is_same, read = folder.records == records, read_objects
@@ -59,42 +83,45 @@ async def send_objects(
             is_same = folder.manifest_hash == draft.manifest_hash
             read = partial(read_sealed_objects, content_key)
         if not is_same:
-            return {"sent": 0, "skipped": f"{draft.path} holds another batch now"}
-        missing = await client.missing_objects(hashes)
+            raise ClientError(f"{draft.path} holds another batch now")
+        upload.names = dict(zip(hashes, folder.names, strict=True))
         if missing is None:
-            await upload.run(read(folder))
+            await upload.run(([file] for file in read(folder)), UPLOADS_AT_ONCE)
         else:
-            upload.count(total - len(missing))
-            await upload.run_many(read(folder, wanted=missing))
+            await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
     except ClientError as error:
-        upload.refusal = error.diagnostics()
-    return (
-        {"sent": upload.sent} if upload.refusal is None else {"sent": upload.sent, "skipped": upload.refusal}
-    )
+        if error.message.startswith("objects-disabled") and content_key is None:  # nothing to try again
+            return {"sent": 0, "skipped": error.diagnostics()}
+        upload.stop(error)
+    await upload.recount(unique)
+    return upload.result()
+
+
+async def max_file_bytes(client: NodeApi) -> int:
+    """Return the size of the largest file that a node accepts. Nodes that do not state it have the wire's limit."""
+    uploads = (await client.status()).content.get("uploads")
+    limit = uploads.get("max_file_bytes") if isinstance(uploads, dict) else None
+    return limit if isinstance(limit, int) else MAX_FILE_BYTES
 
 
 class _Upload:
-    """Uploads from one iterator, several at a time, until one is refused."""
+    """Sends groups of files, several at a time, and keeps count."""
 
     def __init__(self, client: NodeApi, total: int, on_progress: Progress) -> None:
-        self.client = client
-        self.total = total
-        self.on_progress = on_progress
-        self.sent = 0
-        self.refusal: str | None = None
+        self.names: dict[bytes, str] = {}
+        self._client = client
+        self._total = total
+        self._on_progress = on_progress
+        self._sent = 0
+        self._not_shared = 0
+        self._refused: list[str] = []
+        self._failure: str | None = None
+        self._max_bytes: int | None = None
 
-    async def run(self, objects: Iterator[tuple[bytes, bytes]]) -> None:
-        """Send everything; raises what reading the images raises."""
-        await self._work_together([self._work(objects) for _ in range(UPLOADS_AT_ONCE)])
-
-    async def run_many(self, objects: Iterator[tuple[bytes, bytes]]) -> None:
-        """Send everything, many images in a request; raises what reading the images raises."""
-        groups = _groups(objects)
+    async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
+        """Send everything; raises what reading the files raises."""
         reading = asyncio.Lock()
-        await self._work_together([self._work_many(groups, reading) for _ in range(GROUPS_AT_ONCE)])
-
-    async def _work_together(self, work: Sequence[Coroutine[Any, Any, None]]) -> None:
-        workers = [asyncio.create_task(item) for item in work]
+        workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
         try:
             await asyncio.gather(*workers)
         finally:
@@ -102,46 +129,92 @@ class _Upload:
                 worker.cancel()
             await asyncio.gather(*workers, return_exceptions=True)
 
-    async def _work(self, objects: Iterator[tuple[bytes, bytes]]) -> None:
-        while self.refusal is None:
-            item = next(objects, None)
-            if item is None:
-                return
-            try:
-                await self.client.put_object(*item)
-            except ClientError as error:
-                self.refusal = error.diagnostics()
-                return
-            self.count(1)
+    def count(self, files: int) -> None:
+        """Note that the node holds so many more."""
+        self._sent += files
+        self._on_progress("images", self._sent, self._total)
 
-    async def _work_many(self, groups: Iterator[list[bytes]], reading: asyncio.Lock) -> None:
-        while self.refusal is None:
+    def stop(self, error: ClientError) -> None:
+        """Send nothing more."""
+        self._failure = self._failure or error.diagnostics()
+
+    async def recount(self, hashes: list[bytes]) -> None:
+        """After a failure, ask the node what it holds: it may have kept a part of the last request."""
+        if self._failure is not None:
+            with suppress(ClientError):
+                if (missing := await self._client.missing_objects(hashes)) is not None:
+                    self._sent = self._total - len(missing)
+
+    def result(self) -> dict[str, Any]:
+        """Return what `send_objects` does."""
+        result: dict[str, Any] = {"sent": self._sent}
+        reasons = [self._failure] if self._failure else []
+        reasons += self._refused[:REFUSED_NAMED_MAX]
+        if len(self._refused) > REFUSED_NAMED_MAX:
+            reasons.append(f"{len(self._refused) - REFUSED_NAMED_MAX} more were refused")
+        if reasons and self._sent < self._total:
+            result |= {"failed": self._total - self._sent, "skipped": "; ".join(reasons)}
+        return result | ({"not_shared": self._not_shared} if self._not_shared else {})
+
+    async def _work(self, groups: Iterator[list[_File]], reading: asyncio.Lock) -> None:
+        while self._failure is None:
             async with reading:
-                group: list[bytes] = await in_thread(next, groups, [])
+                group: list[_File] = await in_thread(next, groups, [])
             if not group:
                 return
             try:
-                await self.client.put_objects(group)
+                await self._send([file for file in group if await self._fits(*file)])
             except ClientError as error:
-                self.refusal = error.diagnostics()
-                return
-            self.count(len(group))
+                self.stop(error)
 
-    def count(self, images: int) -> None:
-        """Note that the node holds so many more."""
-        self.sent += images
-        self.on_progress("images", self.sent, self.total)
+    async def _fits(self, digest: bytes, data: bytes) -> bool:
+        """Check the node's limit first: it may close the connection on a file that is too large, without an answer."""
+        if len(data) <= SMALLEST_LIMIT_BYTES:
+            return True
+        if self._max_bytes is None:
+            self._max_bytes = await max_file_bytes(self._client)
+        if len(data) > self._max_bytes:
+            self._refused.append(
+                f"{self.names[digest]} has {len(data):,} bytes, and the node accepts at most "
+                f"{self._max_bytes:,} (its setting max_image_mib)"
+            )
+        return len(data) <= self._max_bytes
+
+    async def _send(self, files: list[_File]) -> None:
+        """Send files in one request; if that is refused because of a file, find it by halving."""
+        try:
+            if len(files) == 1:
+                await self._client.put_object(*files[0])
+            elif files:
+                await self._client.put_objects([data for _, data in files])
+        except ClientError as error:
+            if not _is_about_a_file(error):
+                raise
+            if len(files) == 1:
+                self._refused.append(f"{self.names[files[0][0]]}: {error.diagnostics()}")
+            else:
+                await self._send(files[: len(files) // 2])
+                await self._send(files[len(files) // 2 :])
+        else:
+            self._not_shared += sum(len(data) > MAX_FILE_BYTES for _, data in files)
+            self.count(len(files))
 
 
-def _groups(objects: Iterator[tuple[bytes, bytes]]) -> Iterator[list[bytes]]:
-    """Yield images in groups for one request each."""
-    group: list[bytes] = []
+def _is_about_a_file(error: ClientError) -> bool:
+    if isinstance(error, NotANode):  # a reverse proxy may have a lower limit than the node
+        return error.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+    return isinstance(error, NodeRefused) and error.code not in WHOLE_UPLOAD_CODES
+
+
+def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
+    """Yield files in groups for one request each."""
+    group: list[_File] = []
     size = 0
-    for _, data in objects:
+    for digest, data in files:
         if group and (size + len(data) > GROUP_BYTES or len(group) == GROUP_IMAGES):
             yield group
             group, size = [], 0
-        group.append(data)
+        group.append((digest, data))
         size += len(data)
     if group:
         yield group

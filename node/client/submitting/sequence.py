@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ..base.errors import ClientError, UsageError
 from ..base.threads import in_thread
 from .delivery import Delivery, Progress
+from .objects import max_file_bytes
 from .submission import make_draft
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
+    from ....consensus.records import Records
     from ....media.marks.model import Model
     from ..base.api import NodeApi
     from ..batch.folder import BatchFolder
@@ -52,7 +55,6 @@ class Submitter:
         """Keep a batch in the outbox and deliver it. `author` is the public key; `key_name` is kept for resuming."""
         from ..batch.choices import choose
         from ..batch.named_model import with_model
-        from ..batch.sealing import sealed_records
 
         folder = with_model(folder, model)
         folder = choose(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
@@ -69,7 +71,7 @@ class Submitter:
             sealed=encrypt,
             unpublished=unpublished,
         )
-        records = await in_thread(sealed_records, folder, self.open_key()) if encrypt else folder.records
+        records = await self._encrypted_records(folder) if encrypt else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
         if model is not None and not set(draft.stages) <= set(group.draft().stages):
             raise UsageError(
@@ -77,6 +79,16 @@ class Submitter:
                 advice="a registration cannot be changed; leave out --model to get its receipt",
             )
         return await self.deliver(group, wait=wait, folder=folder, upload=upload)
+
+    async def _encrypted_records(self, folder: BatchFolder) -> Records:
+        """Refuse a file that the node would not accept before anything is signed: viewers could never get it."""
+        from ..batch.sealing import SEALED_BYTES_MAX, sealed_records
+
+        try:
+            limit = await max_file_bytes(self.client)
+        except ClientError:  # the batch still goes into the outbox
+            limit = SEALED_BYTES_MAX
+        return await in_thread(sealed_records, folder, self.open_key(), limit)
 
     async def deliver(
         self, group: Group, *, wait: int, folder: BatchFolder | None = None, upload: bool | None = None
@@ -103,8 +115,11 @@ class Submitter:
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[Group, int]]:
-    """Yield each batch that is incomplete or lacks confirmations, and how many it should wait for (at least `wait`)."""
+    """Yield each batch that is incomplete or lacks confirmations or files, and how many it should wait for (at least `wait`)."""
     for group in outbox.groups():
-        wanted, receipt = max(wait, group.draft().wait), group.receipt()
-        if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)):
+        draft, receipt = group.draft(), group.receipt()
+        wanted = max(wait, draft.wait)
+        if not (receipt and receipt["complete"] and receipt["confirmations"] >= max(wanted, 1)) or (
+            receipt["objects"].get("failed") and Path(draft.path).exists()
+        ):
             yield group, wanted

@@ -21,7 +21,7 @@ from ..damage import MaintenanceRefused, StoreDamage
 from ..offline import ReadOnlyStore, require_store
 from ..progress import Progress, silent
 from ..replace import require_room, sync_file
-from .saved_files import Copied, files_left_out, save_files, size_of_files
+from .saved_files import Copied, files_left_out, image_store_of, save_files, size_of_files
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,6 +37,8 @@ class Backup:
     """What was copied beside the store."""
     left_out: tuple[str, ...] = ()
     """Of a backup: what the data directory has and the backup lacks. Of a restore: what was there and was kept."""
+    image_store: str | None = None
+    """The bucket that holds the node's uploads, which are not copied."""
 
 
 def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
@@ -62,7 +64,12 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
         sync_folder(copy.store)
         sync_folder(out)
         files = save_files(layout.root, out)  # after the store, so that its batches find their images
-        return replace(check_copy(copy), files=files, left_out=files_left_out(layout.root, out))
+        return replace(
+            check_copy(copy),
+            files=files,
+            left_out=files_left_out(layout.root, out),
+            image_store=image_store_of(layout),
+        )
     except BaseException:
         for path in out.iterdir():  # it was empty
             if path.is_dir():

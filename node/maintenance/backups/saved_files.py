@@ -6,15 +6,16 @@ Only known names are copied, since anything else may be a private key or a passp
 from __future__ import annotations
 
 import os
+import sqlite3
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from ....media.files.temporary import is_temporary, temporary_folder
 from ....media.files.writing import Durability, write_file
-from ...settings.data_dir import PRIVATE_MODE
+from ...settings.data_dir import PRIVATE_MODE, DataDir
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +80,22 @@ def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
     """Return the names in a data directory that a backup does not hold: private keys, logs and unknown files."""
     known = _NOT_LISTED | {item.name for item in ITEMS}
     others = (path for path in root.iterdir() if path.name not in known and not path.samefile(backup))
+    others = (path for path in others if not path.name.startswith(DataDir(root=root).bucket_index.name))
     return tuple(sorted(path.name for path in others if next(_files(path), None) is not None))
+
+
+def image_store_of(layout: DataDir) -> str | None:
+    """Return the URL of the bucket in which a node keeps uploads. It is read from the index, whatever set it."""
+    if not layout.bucket_index.exists():
+        return None
+    try:
+        with closing(
+            sqlite3.connect(f"{layout.bucket_index.absolute().as_uri()}?mode=ro", uri=True)
+        ) as index:
+            row = index.execute("SELECT url FROM bucket").fetchone()
+    except sqlite3.Error:
+        row = None
+    return str(row[0]) if row else "the bucket of the setting image_store"
 
 
 def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[str, ...]]:

@@ -57,3 +57,20 @@ async def test_a_file_that_cannot_be_read_is_none_for_a_peer(tmp_path):
     (tmp_path / "00" / bytes(32).hex()).mkdir(parents=True)
     answer = await ImageServer(folders, lambda _: None).files(1, GetFiles(files=(bytes(32),), start=0))
     assert answer.files == ()
+
+
+async def test_a_file_beyond_the_limit_of_the_wire_is_not_offered(tmp_path, monkeypatch):
+    """A peer would ban this node for it."""
+    folders = ImageFolders.at(tmp_path, fetched_bytes=0)
+    files = [bytes(serving.MAX_FILE_BYTES + 1), bytes(serving.MAX_FILE_BYTES)]
+    names = tuple(map(sha256, files))
+    for name, data in zip(names, files, strict=True):
+        folders.uploaded.write(name, data)
+    server = ImageServer(folders, lambda _: None)
+    monkeypatch.setattr(server, "_files_of", lambda _: (names, frozenset()))
+    assert (await server.held_files(GetHeldFiles(block_hash=bytes(32), start=0))).held == serving.set_bits(
+        [1]
+    )
+    assert (await server.files(1, GetFiles(files=names, start=0))).files == names[1:]
+    folders.uploaded.remove(names)
+    assert (await server.files(1, GetFiles(files=names[1:], start=1))).files == ()

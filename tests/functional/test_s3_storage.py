@@ -1,0 +1,228 @@
+"""Uploads in S3-compatible storage, against a real server."""
+
+import asyncio
+import json
+import secrets
+import shutil
+
+import aiohttp
+import pytest
+
+from facechain.gan.batch.imagestore import ImageStore
+from facechain.gan.errors import StoreError
+from facechain.node.api import storage_upkeep
+from facechain.node.api.base.manifest_index import ManifestIndex, manifest_of
+from facechain.node.client import AsyncNodeClient
+from facechain.node.maintenance.backups.backup import back_up
+from facechain.node.maintenance.examination import State, examine_uploads
+from facechain.node.pictures.bucket import StorageUnavailable
+from facechain.node.pictures.bucket_files import BucketFiles
+from facechain.node.pictures.uploaded import UploadedFiles
+from facechain.node.service import clock_ms
+from facechain.node.settings.data_dir import DataDir
+from support.chain import PRODUCER, SUBMITTER, make_genesis
+from support.live import TOKEN, live_node
+from support.marking import marker
+from support.pictures import describe, make_picture
+from support.s3_server import environment, s3_server
+
+pytestmark = [pytest.mark.s3, pytest.mark.skipif(not shutil.which("weed"), reason="needs SeaweedFS")]
+
+ONE, TWO, THREE = (make_picture(number) for number in range(3))
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory):
+    with s3_server(tmp_path_factory.mktemp("s3")) as relay, pytest.MonkeyPatch.context() as patch:
+        for name, value in environment(relay.url).items():
+            patch.setenv(name, value)
+        yield relay
+
+
+@pytest.fixture(scope="module")
+def s3(running):
+    import s3fs
+
+    client = s3fs.S3FileSystem(use_listings_cache=False, skip_instance_cache=True)
+    client.mkdir("images")
+    for number in range(8):  # the server takes seconds to make its volumes, during the first writes
+        client.pipe_file(f"images/first/{number}", bytes(2_000))
+    return client
+
+
+@pytest.fixture
+def server(running):
+    yield running
+    running.is_down = False
+
+
+@pytest.fixture
+def url(s3):
+    return f"s3://images/{secrets.token_hex(4)}"
+
+
+@pytest.fixture
+def open_files(tmp_path, url):
+    opened = []
+
+    def open_one(at=url):
+        opened.append(UploadedFiles(tmp_path / "objects", BucketFiles(at, tmp_path / "index")))
+        opened[-1].open()
+        return opened[-1]
+
+    yield open_one
+    for files in opened:
+        files.close()
+
+
+def settle(files):
+    files.remote.bucket.probe()
+    while files.maintain():
+        pass
+
+
+def key(url, picture):
+    name = picture.file_hash.hex()
+    return f"{url}/{name[:2]}/{name}"
+
+
+def test_files_are_found_after_a_restart_and_without_the_index(open_files, s3, url, tmp_path):
+    first = open_files()
+    for picture in (ONE, TWO, ONE):
+        first.write(picture.file_hash, picture.data)
+    first.close()
+    assert s3.cat_file(key(url, ONE)) == ONE.data
+    assert not list((tmp_path / "objects").iterdir())
+    second = open_files()
+    assert (second.count, second.size_bytes) == (2, len(ONE.data) + len(TWO.data))
+    second.close()
+
+    (tmp_path / "index").unlink()
+    s3.pipe_file(f"{url}/notes.txt", b"not an image")
+    third = open_files()
+    assert third.get(ONE.file_hash) == ONE.data, "before the bucket is listed"
+    third.remove([TWO.file_hash])
+    settle(third)
+    assert list(third.digests()) == [ONE.file_hash]
+    assert third.get(ONE.file_hash, size=4) == ONE.data[:4]
+    assert not s3.exists(key(url, TWO))
+
+
+def test_an_outage_loses_neither_a_file_nor_a_deletion(open_files, server, s3, url):
+    files = open_files()
+    settle(files)
+    for picture in (ONE, TWO):
+        files.write(picture.file_hash, picture.data)
+    server.is_down = True
+    with pytest.raises(StorageUnavailable):
+        files.write(THREE.file_hash, THREE.data)
+    with pytest.raises(StorageUnavailable):
+        files.get(ONE.file_hash)
+    assert files.get(ONE.file_hash, size=8) == ONE.data[:8]
+    assert files.remove([TWO.file_hash]) == 1
+    assert files.get(TWO.file_hash) is None
+    assert files.among([ONE.file_hash, TWO.file_hash, THREE.file_hash]) == {ONE.file_hash}
+    files.close()
+
+    server.is_down = False
+    again = open_files()
+    settle(again)
+    assert s3.find(url) == [key(url, ONE).removeprefix("s3://")]
+    assert (again.count, again.get(ONE.file_hash)) == (1, ONE.data)
+
+
+def test_a_write_that_arrived_without_its_confirmation_counts(open_files, s3, url):
+    files = open_files()
+    settle(files)
+    files.remote.index.begin_write(ONE.file_hash, ONE.data)
+    s3.pipe_file(key(url, ONE), ONE.data)
+    settle(files)
+    assert (files.count, files.get(ONE.file_hash)) == (1, ONE.data)
+
+
+def test_a_lost_or_damaged_object_can_be_uploaded_again(open_files, s3, url):
+    files = open_files()
+    for picture in (ONE, TWO):
+        files.write(picture.file_hash, picture.data)
+    s3.rm_file(key(url, ONE))
+    s3.pipe_file(key(url, TWO), b"damaged")
+    assert (files.get(ONE.file_hash), files.get(TWO.file_hash), files.count) == (None, None, 0)
+    files.write(TWO.file_hash, TWO.data)
+    settle(files)
+    assert files.get(TWO.file_hash) == TWO.data
+
+
+def test_a_missing_bucket_or_a_wrong_key_is_an_outage(open_files, monkeypatch, caplog):
+    with pytest.raises(StorageUnavailable):
+        open_files("s3://mistyped").get(ONE.file_hash)
+    assert "s3://mistyped failed" in caplog.text
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
+    files = open_files()
+    with pytest.raises(StorageUnavailable):
+        settle(files)
+    assert not files.remote.bucket.is_available
+
+
+def test_earlier_uploads_move_to_the_bucket_and_their_manifests_are_found(open_files, s3, url, tmp_path):
+    with marker() as mark:
+        marked = describe(mark(make_picture(1, side=64).data))
+    UploadedFiles(tmp_path / "objects").write(marked.file_hash, marked.data)
+    files = open_files()
+    assert files.get(marked.file_hash) == marked.data
+    settle(files)
+    assert (files.count, s3.cat_file(key(url, marked))) == (1, marked.data)
+    assert not list((tmp_path / "objects").glob("??/*"))
+    index = ManifestIndex(files.root, files.remote)
+    assert index.catch_up()
+    assert index.named(manifest_of(marked.data)[1].id) == [marked.file_hash]
+
+
+def test_a_producer_stores_its_images(url):
+    store = ImageStore(url)
+    store.check()
+    assert store.get(store.put(ONE.data)) == ONE.data
+    with pytest.raises(StoreError, match="no such bucket"):
+        ImageStore("s3://mistyped/faces").check()
+
+
+async def fetch(node, path):
+    async with (
+        aiohttp.ClientSession() as session,
+        session.get(f"http://{node.addresses.api}{path}") as answer,
+    ):
+        return answer.status, await answer.read()
+
+
+async def test_a_node_serves_from_its_bucket_and_gets_over_an_outage(server, url, tmp_path, monkeypatch):
+    monkeypatch.setattr(storage_upkeep, "STEP_SECONDS", 0.05)
+    genesis, path = make_genesis(time_ms=clock_ms(), heartbeat_ms=0), f"/v1/objects/{ONE.file_hash.hex()}"
+    async with (
+        live_node(tmp_path / "a", genesis, mining=PRODUCER, image_store=url) as node,
+        live_node(tmp_path / "b", genesis, peers=[node]) as peer,
+        AsyncNodeClient(
+            str(node.addresses.api), token=TOKEN, network=genesis.network_id.hex(), patience_seconds=0
+        ) as client,
+    ):
+        assert (await client.submit([ONE.data, TWO.data], key=SUBMITTER, wait=1)).objects == {"sent": 2}
+        assert await fetch(node, path) == (200, ONE.data)
+        await peer.until(lambda: peer.height == node.height)
+        assert await peer.node.fetch_image(ONE.file_hash) == ONE.data
+
+        server.is_down = True
+        status, body = await fetch(node, path)
+        assert (status, json.loads(body)["error"]["code"]) == (503, "storage-unavailable")
+        assert server.url.encode() not in body
+        assert [(await fetch(node, page))[0] for page in ("/", "/healthz")] == [200, 200]
+        assert b"facechain_uploads_available 0.0" in (await fetch(node, "/metrics"))[1]
+        uploads = (await client.api.status()).content["uploads"]
+        assert [item.state for item in examine_uploads(uploads)] == [State.GOOD, State.PROBLEM]
+        failed = (await client.submit([THREE.data], key=SUBMITTER)).objects
+        assert (failed["failed"], "storage-unavailable" in failed["skipped"]) == (1, True)
+
+        server.is_down = False
+        await node.until(lambda: node.node.peering.images.uploaded.remote.bucket.is_available)
+        assert await fetch(node, path) == (200, ONE.data)
+        assert (await client.submit([THREE.data], key=SUBMITTER)).objects == {"sent": 1}
+    backup = await asyncio.to_thread(back_up, DataDir(root=tmp_path / "a"), tmp_path / "backup")
+    assert backup.image_store == url
+    assert not [name for name in backup.left_out if "sqlite" in name]
