@@ -11,11 +11,12 @@ from ...media.marks.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
 from ..common.hexadecimal import read_hash
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
-from ..common.output import columns, emit, say
+from ..common.output import emit, say
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode
+from ..printed.compliance import compliance_lines
 
 if TYPE_CHECKING:
     from ...media.marks.facts.trust import TrustLists
@@ -37,11 +38,17 @@ if TYPE_CHECKING:
     help="Folder or zip archive with the images.  [default: those that the node holds]",
 )
 @click.option(
+    "--originals",
+    type=click.Path(path_type=Path, exists=True),
+    metavar="FOLDER",
+    help="The same images before marking, to check that their manifests were kept. Needs --images.",
+)
+@click.option(
     "--look-at",
     type=click.IntRange(min=1),
     default=SAMPLE_IMAGES,
     metavar="N",
-    help="How many images to look at, evenly over the batch.",
+    help="How many images to examine, spread evenly over the batch.",
 )
 @trust_lists_option
 @trust_network_option
@@ -53,6 +60,7 @@ def compliance(
     *,
     batch: str,
     images: Path | None,
+    originals: Path | None,
     look_at: int,
     trust_lists: TrustLists,
     trust_network: str | None,
@@ -61,12 +69,14 @@ def compliance(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Tell, for each measure of the Code of Practice, whether it is done for BATCH, by what, and which command shows it.
+    """Report, for each measure of the EU's Code of Practice, whether BATCH meets it and which command shows that.
 
-    BATCH is an id as `facechain submit` prints it. The registration is verified; of the images some are looked at.
+    BATCH is an id as `facechain submit` prints it. Its registration is verified, and a sample of its images is examined.
+    A batch whose files are not published needs --images. Measures that are met only with a self-made certificate or at a
+    private address are marked "trial only"; that does not change the exit code.
 
-    Exit codes: 0 all measures hold that are not optional, 1 there is no such batch, 2 something is missing, 4 no node
-    answers. What the Code leaves to you is in docs/compliance.md.
+    Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node answers.
+    What the Code leaves to you is in docs/compliance.md.
     """
     import c2pa  # noqa: F401 - named as missing before anything is asked
 
@@ -75,15 +85,11 @@ def compliance(
         report = node.compliance(
             digest,
             images=images,
+            originals=originals,
             sample=look_at,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
             trustmarks=TrustMarkReader(trustmark_models, say),
         )
-    table = [
-        (row.number, f"{row.name}{' (optional)' * row.is_optional}", row.state, row.by, row.command)
-        for row in report.measures
-    ]
-    lines = columns(("MEASURE", "", "STATE", "BY", "SHOWN BY"), table)
-    emit(report.to_json(), as_json=as_json, lines=lines)
+    emit(report.to_json(), as_json=as_json, lines=compliance_lines(report))
     return ExitCode.FAILED if report.missing else ExitCode.OK

@@ -210,6 +210,7 @@ class AsyncNodeClient:
         roots: bytes = b"",
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
+        originals: Path | None = None,
     ) -> Compliance:
         """Report which measures of the EU's Code of Practice a registered batch meets. Needs the extra `c2pa`.
 
@@ -220,6 +221,7 @@ class AsyncNodeClient:
             roots: certificates, in PEM, of the authorities whose signers you trust.
             tsa_roots: the same for time stamps only.
             trustmarks: reads TrustMarks; else one that uses the models of Adobe's package, if they are installed.
+            originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
         from ...media.marks.facts.trust import TrustLists
         from .compliance.report import check_compliance
@@ -229,6 +231,7 @@ class AsyncNodeClient:
             _read_id(batch),
             images=images,
             sample=sample,
+            originals=originals,
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             trusted=self._trusted,

@@ -148,11 +148,18 @@ class NodeClient:
         roots: bytes = b"",
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
+        originals: Path | None = None,
     ) -> Compliance:
         """Report which measures of the Code of Practice a batch meets; see `AsyncNodeClient.compliance`."""
         return self._run(
             self._client.compliance(
-                batch, images=images, sample=sample, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks
+                batch,
+                images=images,
+                originals=originals,
+                sample=sample,
+                roots=roots,
+                tsa_roots=tsa_roots,
+                trustmarks=trustmarks,
             )
         )
 

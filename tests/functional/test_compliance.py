@@ -5,13 +5,20 @@ import sys
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from facechain.cli.main import run
+from facechain.media.watermark_code import watermark_code
+from facechain.node.client.base.api import NodeApi
+from facechain.node.client.compliance.earlier_marks import has_lost_marks, manifests_in
+from facechain.node.client.compliance.trial import is_local_address, is_self_made
 from support.api_thread import ApiThread
-from support.commands import Capture
+from support.commands import Capture, output
 from support.marking import chain, marker
 from support.pictures import make_picture
-from support.submitting import images, submit
+from support.portrait import portrait_file
+from support.submitting import SEED, images, submit
 
 
 def batch_of(folder: Path, capsys: Capture, *more: str) -> str:
@@ -64,3 +71,105 @@ def test_without_the_extra_it_is_named(monkeypatch: pytest.MonkeyPatch, capsys: 
     monkeypatch.setitem(sys.modules, "c2pa", None)
     assert run(["compliance", "ab" * 32]) == 5
     assert "facechain-node[c2pa]" in capsys.readouterr().err
+
+
+def marked_folder(folder: Path, side: int = 300) -> Path:
+    """Return a folder with one image that has a manifest and a watermark."""
+    folder.mkdir()
+    with marker() as mark:
+        (folder / "a.png").write_bytes(mark(portrait_file(1, side), watermark_code(SEED, 0), seed=SEED))
+    (folder.parent / "root.pem").write_bytes(chain().root)
+    return folder
+
+
+@pytest.mark.parametrize("option", ["--private", "--encrypt", "--unpublished"])
+def test_a_batch_without_published_files_passes_when_a_copy_leads_back(
+    tmp_path, keeper, capsys, monkeypatch, option
+):
+    monkeypatch.delattr(NodeApi, "manifests_of")  # it would send the copy to the node
+    folder = marked_folder(tmp_path / "marked")
+    batch, trust = batch_of(folder, capsys, option), ("--trust", tmp_path / "root.pem")
+    code, found = states(capsys, batch, "--images", folder, *trust)
+    assert (code, found["3.3"]) == (0, "done")
+    assert states(capsys, batch, *trust)[1]["3.3"] == "not looked at"
+
+
+def test_a_private_batch_without_watermarks_is_not_robust(tmp_path, keeper, capsys):
+    folder = images(tmp_path / "plain", 1)
+    assert states(capsys, batch_of(folder, capsys, "--private"), "--images", folder)[1]["3.3"] == "not done"
+
+
+def test_the_report_starts_with_a_verdict_and_names_what_is_a_trial(tmp_path, keeper, capsys):
+    arguments = [
+        "compliance",
+        batch_of(marked_folder(tmp_path / "marked"), capsys),
+        "--trust",
+        str(tmp_path / "root.pem"),
+    ]
+    assert run(arguments) == 0
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[0] == "Complete for a trial only. Met only in a trial set-up: 1.1.1, 2.1, 3.1, 3.4."
+    assert max(map(len, lines)) <= 100
+    assert sum(line.endswith("done, trial only") for line in lines) == 4
+    report = output(capsys, *arguments)
+    assert (report["complete"], report["trial_only"]) == (True, True)
+    assert [row["number"] for row in report["measures"] if row["trial"]] == ["1.1.1", "2.1", "3.1", "3.4"]
+    assert run(arguments[:2]) == 2
+    assert capsys.readouterr().out.startswith("Incomplete. Not met: 3.1.")
+
+
+def test_earlier_manifests_are_checked(tmp_path, keeper, capsys):
+    originals, marked = tmp_path / "originals", tmp_path / "marked"
+    for folder in (originals, marked):
+        folder.mkdir()
+    with marker("Other Ltd") as other, marker() as mark:
+        for number, name in enumerate(("kept.png", "stripped.png")):
+            plain = make_picture(number, side=64).data
+            (originals / name).write_bytes(earlier := other(plain))
+            (marked / name).write_bytes(mark(plain if number else earlier))
+    batch = batch_of(marked, capsys)
+    assert states(capsys, batch)[1]["1.2"] == "done", "the file itself shows no trace"
+    assert states(capsys, batch, "--images", marked, "--originals", originals)[1]["1.2"] == "in part"
+    for arguments in (
+        ("--originals", originals),
+        ("--images", marked, "--originals", images(tmp_path / "other")),
+    ):
+        assert run(["compliance", batch, *map(str, arguments)]) == 3
+
+    manifests = manifests_in((marked / "kept.png").read_bytes())
+    assert not has_lost_marks(manifests, (), ())
+    assert has_lost_marks(dict([manifests.popitem()]), (), ()), "the newest names one that is gone"
+
+
+@pytest.mark.parametrize(
+    "host",
+    [
+        "127.0.0.1",
+        "[::1]",
+        "localhost",
+        "10.1.2.3",
+        "192.168.0.9",
+        "100.64.0.1",
+        "[fd00::1]",
+        "node1",
+        "node.internal.",
+    ],
+)
+def test_an_address_that_the_public_cannot_reach(host):
+    assert is_local_address(f"http://{host}:7441")
+
+
+def test_a_public_address_and_the_certificate_of_an_authority_are_no_trial():
+    assert not is_local_address("https://node.example.org/facechain")
+    own = x509.load_pem_x509_certificates(chain().certificates)[0]
+    responder = x509.AccessDescription(
+        x509.AuthorityInformationAccessOID.OCSP, x509.UniformResourceIdentifier("http://ocsp.example.org")
+    )
+    issued = (
+        x509.CertificateBuilder(
+            own.issuer, own.subject, own.public_key(), 1, own.not_valid_before_utc, own.not_valid_after_utc
+        )
+        .add_extension(x509.AuthorityInformationAccess([responder]), critical=False)
+        .sign(Ed25519PrivateKey.generate(), None)
+    )
+    assert (is_self_made(own), is_self_made(issued)) == (True, False)

@@ -1,28 +1,32 @@
-"""Images of a registered batch, looked at for their marks: as the node holds them, or as they lie in a folder.
+"""Examines images of a registered batch for their marks, as the node holds them or as they are in a folder.
 
-Owns which images are looked at, and what is noted of each. An image of a public batch counts only if its file is the
-registered one.
+An image of a public batch counts only if its file is the registered one. Of a batch whose files are not published, no
+image or copy is sent to the node.
 """
 
 from __future__ import annotations
 
 import io
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from ....media.marks.facts.trust import NO_TRUST, TrustLists
-from ..base.errors import ClientError
+from ....media.verdict.lookup import VisualSearch, look_up
+from ..auditing.registry import RemoteRegistry
+from ..base.errors import ClientError, UsageError
+from ..base.threads import in_thread
 
 if TYPE_CHECKING:
     from ....consensus.records import Record
     from ....consensus.statement import BatchHeader
     from ....media.marks.trustmark_reader import TrustMarkReader
+    from ..auditing.trust_store import Keeper
     from ..base.api import NodeApi
 
 COPY_QUALITY: Final = 75
-"""Of the JPEG copy without marks for which the node is asked."""
+"""Of the JPEG copy without metadata that has to lead back to the image."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,21 +34,28 @@ class LookedAt:
     """What one image carries."""
 
     manifest: dict[str, Any] | None
-    """As `media.marks.reading` tells it."""
+    """As `media.marks.reading` reports it."""
     has_watermark: bool
     is_recovered: bool
-    """The node gave its manifest back for a copy without marks."""
+    """A copy without metadata leads back to the manifest or, if the file is not published, to the registration."""
+    has_self_made_signer: bool = False
+    """Its signer's certificate does not come from a public authority."""
+    has_earlier_marks: bool = False
+    has_lost_marks: bool = False
+    """It has manifests from before it was marked; one of them is missing or was changed."""
+    has_original: bool = False
+    """It was compared with the file from which it was made."""
 
     @property
     def is_marked(self) -> bool:
-        """Tell whether a signed manifest that holds says that it is synthetic."""
+        """Whether a valid, signed manifest says that the image is synthetic."""
         from ....media.verdict.file_signals import SYNTHETIC
 
-        told = self.manifest
+        manifest = self.manifest
         return (
-            told is not None
-            and told["state"] in {"trusted", "valid"}
-            and not SYNTHETIC.keys().isdisjoint(told["sources"])
+            manifest is not None
+            and manifest["state"] in {"trusted", "valid"}
+            and not SYNTHETIC.keys().isdisjoint(manifest["sources"])
         )
 
 
@@ -57,38 +68,108 @@ async def look_at_images(
     roots: bytes = b"",
     trust: TrustLists = NO_TRUST,
     trustmarks: TrustMarkReader,
+    originals: Path | None = None,
+    tracer: CopyTracer | None = None,
 ) -> AsyncIterator[LookedAt]:
-    """Yield what each of these images carries; those that cannot be had are left out. `roots` are trusted beside `trust`."""
+    """Yield what each of these images carries; those that are not available are left out.
+
+    `roots` are trusted beside `trust`. `originals` has the files from before marking, under the names they have in
+    `folder`. With a `tracer`, a copy has to lead to the registration instead of the manifest.
+    """
     from ....consensus.base.hashing import sha256
-    from ..base.threads import in_thread
 
     trust = replace(trust, signers=b"\n".join(filter(None, (trust.signers, roots))))
     own = {} if folder is None else await in_thread(_files, folder, records, is_public=header.public)
+    earlier = (
+        {}
+        if originals is None
+        else await in_thread(_originals, originals, [name for name, _ in own.values()])
+    )
     for record in records:
-        data = own.get(record.pixel_hash)
+        name, data = own.get(record.pixel_hash, ("", None))
         if data is None and header.public:
             data = await client.image_object(record.file_hash)
             data = data if data is not None and sha256(data) == record.file_hash else None
         if data is None:
             continue
-        told, has_watermark, copy = await in_thread(_look, data, record, header, trust, trustmarks)
-        manifest = None if told is None else told["manifest"]
-        is_recovered = manifest is not None and await _has_manifest(client, copy, told["manifests"])
-        yield LookedAt(
-            manifest=manifest,
-            has_watermark=has_watermark,
-            is_recovered=is_recovered,
+        found, labels = await in_thread(_read_manifests, data, trust, earlier.get(name))
+        has_watermark, copy = await in_thread(_read_pixels, data, record, header, trustmarks)
+        if tracer is not None:
+            is_recovered = await tracer.leads_to(copy, record)
+        else:
+            is_recovered = found.manifest is not None and await _has_manifest(client, copy, labels)
+        yield replace(found, has_watermark=has_watermark, is_recovered=is_recovered)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyTracer:
+    """Looks a copy up as `facechain detect` does, and checks that the evidence proves the batch's registration."""
+
+    client: NodeApi
+    batch: bytes
+    has_perceptual_hashes: bool
+    trusted: bytes | None
+    keeper: Keeper | None
+    trustmarks: TrustMarkReader
+
+    async def leads_to(self, copy: bytes, record: Record) -> bool:
+        """Tell whether a copy is traced to this record."""
+        from ....media.verdict.audited_image import examine_image
+
+        registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
+            client=self.client,
+            image=await in_thread(examine_image, copy, "copy"),
+            network_id=self.trusted,
+            keeper=self.keeper,
+            trustmarks=self.trustmarks,
+        )
+        stories = (claim.story for claim in (await look_up(registry)).judgement.claims)
+        return any(
+            story is not None and (story.batch, story.record) == (self.batch, record) for story in stories
         )
 
 
-def _look(
-    data: bytes, record: Record, header: BatchHeader, trust: TrustLists, trustmarks: TrustMarkReader
-) -> tuple[Any, bool, bytes]:
-    """Return the marks of an image, whether its watermark names its record, and a copy of it without marks."""
+class _WatermarkRegistry(RemoteRegistry):
+    """For a batch that keeps its perceptual hashes to itself: the node is not told them here either."""
+
+    async def search_visually(self) -> VisualSearch:
+        return VisualSearch()
+
+
+def _read_manifests(
+    data: bytes, trust: TrustLists, expected: Collection[str] | None
+) -> tuple[LookedAt, Collection[str]]:
+    """Return what the manifests of a file show, and their labels. `expected` are the labels in its original."""
+    from ....media.errors import MarkError
+    from ....media.marks.facts.unchecked import read_signer_chain
+    from ....media.marks.reading import read_marks
+    from .earlier_marks import has_lost_marks, manifests_in
+    from .trial import is_self_made
+
+    try:
+        manifest = (read_marks(data, trust=trust) or {}).get("manifest")
+    except MarkError:
+        manifest = None
+    manifests = manifests_in(data)
+    chain = read_signer_chain(next(reversed(manifests.values()))) if manifests else ()
+    found = LookedAt(
+        manifest=manifest,
+        has_watermark=False,
+        is_recovered=False,
+        has_self_made_signer=bool(chain) and is_self_made(chain[0]),
+        has_earlier_marks=len(manifests or ()) > 1,
+        has_lost_marks=has_lost_marks(manifests, manifest["problems"] if manifest else (), expected or ()),
+        has_original=expected is not None,
+    )
+    return found, manifests or ()
+
+
+def _read_pixels(
+    data: bytes, record: Record, header: BatchHeader, trustmarks: TrustMarkReader
+) -> tuple[bool, bytes]:
+    """Return whether an image's watermark names its record, and a JPEG copy without metadata."""
     from PIL import Image
 
-    from ....media.errors import MarkError
-    from ....media.marks.reading import read_marks
     from ....media.pixels.image import decode_image
     from ....media.watermark.reading import read, read_in_file
     from ....media.watermark_code import split_code
@@ -99,40 +180,54 @@ def _look(
     watermark = read_in_file(data, pixels, read)
     code = read_in_file(data, pixels, trustmarks.read) if watermark is None else watermark.code
     start, number = (b"", -1) if code is None else split_code(code)
-    has_watermark = number == record.generator_index and header.seed_commitment.startswith(start)
-    try:
-        return read_marks(data, trust=trust), has_watermark, copy.getvalue()
-    except MarkError:
-        return None, has_watermark, copy.getvalue()
+    return number == record.generator_index and header.seed_commitment.startswith(start), copy.getvalue()
 
 
-async def _has_manifest(client: NodeApi, picture: bytes, wanted: dict[str, Any]) -> bool:
+async def _has_manifest(client: NodeApi, copy: bytes, labels: Collection[str]) -> bool:
     try:
-        return any(name in wanted for name in await client.manifests_of(picture))
+        return any(label in labels for label in await client.manifests_of(copy))
     except ClientError:
         return False
 
 
-def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, bytes]:
-    """Return the files of these images in a folder or archive, by pixel hash.
+def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
+    from .earlier_marks import manifests_of_originals
 
-    Of a private batch, the chain has the hashes of the encrypted files, so that the pixels decide.
+    found = manifests_of_originals(folder, names)
+    if names and not found:
+        raise UsageError(
+            f"{folder} has no original of the images that were examined",
+            advice=f"an original has the name of its marked file, such as {names[0]}",
+        )
+    return found
+
+
+def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, tuple[str, bytes]]:
+    """Return name and bytes of these images in a folder or archive, by pixel hash.
+
+    For an encrypted batch the chain has the hashes of the encrypted files, so the pixels decide. Of several files with
+    the same pixels, the registered one or else one with a manifest is taken.
     """
     from ....consensus.base.hashing import sha256
+    from ....media.marks.manifest_store import find_store
     from ....media.pixels.image import ImageRejected, decode_image, pixel_hash
     from ..batch.opened import open_source
 
-    wanted = {record.file_hash if is_public else record.pixel_hash: record.pixel_hash for record in records}
-    found: dict[bytes, bytes] = {}
+    by_file = {record.file_hash: record.pixel_hash for record in records}
+    pending = set(by_file.values())
+    found: dict[bytes, tuple[str, bytes]] = {}
     with open_source(folder) as source:
         for name in source.names:
             data = source.read(name)
+            digest = registered = by_file.get(sha256(data))
             try:
-                digest = sha256(data) if is_public else pixel_hash(decode_image(data))
+                digest = digest if digest or is_public else pixel_hash(decode_image(data))
             except ImageRejected:
                 continue
-            if digest in wanted:
-                found[wanted[digest]] = data
-            if len(found) == len(wanted):
+            if digest in pending:
+                found[digest] = name, data
+                if registered or find_store(data):
+                    pending.remove(digest)
+            if not pending:
                 break
     return found

@@ -1,7 +1,7 @@
 """The Code of Practice, measure by measure, for one batch.
 
-Owns what counts as done, and the command that shows it. The numbers and the rest are in docs/compliance.md, which says what
-each measure leaves to the provider.
+Decides what counts as done, and names the command that shows it. docs/compliance.md says what each measure leaves to the
+provider.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from ....media.watermark.embedding import LEAST_SIDE
 
@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from ....consensus.audit.provenance import Story
     from .images import LookedAt
 
+DETECT: Final = "facechain detect IMAGE"
+
 
 class State(StrEnum):
-    """How a measure stands."""
+    """How far a measure is met."""
 
     DONE = "done"
     IN_PART = "in part"
@@ -31,16 +33,18 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measure:
-    """One row."""
+    """One measure of the Code, for one batch."""
 
     number: str
     name: str
     state: State
     by: str
-    """What does it, or what is missing."""
+    """The evidence, or what is missing."""
     command: str = ""
     """What shows it."""
     is_optional: bool = False
+    trial: str = ""
+    """Why the state is true of a trial only, and what to do; empty if it is true in production, too."""
 
     def as_json(self) -> dict[str, Any]:
         """Return the same for programs."""
@@ -54,9 +58,11 @@ class Batch:
     story: Story
     """Of one of its images, verified."""
     against: str
-    """What speaks against the registration; empty when nothing does."""
+    """Why the registration is not verified; empty if it is."""
     images: Sequence[LookedAt]
     api: str
+    is_published: bool = True
+    """Whether nodes may serve its files."""
 
 
 def judge_measures(batch: Batch) -> Iterator[Measure]:
@@ -67,109 +73,136 @@ def judge_measures(batch: Batch) -> Iterator[Measure]:
     yield from _organisation(batch)
 
 
-def _share(number: int, batch: Batch) -> tuple[State, str]:
-    """Return how far something holds for the images that were looked at."""
+def _share(number: int, batch: Batch, what: str) -> tuple[State, str]:
+    """Return the state of a measure that `number` of the examined images meet, and a sentence about them."""
     total = len(batch.images)
     if not total:
-        return State.UNKNOWN, "the node cannot show the images: name their folder with --images"
+        return State.UNKNOWN, "The node does not serve these images. Name their folder with --images."
     state = State.DONE if number == total else State.IN_PART if number else State.NOT_DONE
-    return state, f"{number} of {total} images looked at"
+    return state, f"{number} of {total} images examined {what}."
+
+
+def _certificate_trial(batch: Batch, state: State) -> str:
+    if state in {State.DONE, State.IN_PART} and any(item.has_self_made_signer for item in batch.images):
+        return "The signer's certificate is self-made, so other readers do not trust it. Get one from an authority on the C2PA trust list."
+    return ""
+
+
+def _address_trial(batch: Batch) -> str:
+    from .trial import is_local_address
+
+    if is_local_address(batch.api):
+        return f"The public cannot reach {batch.api}. Run this command with --api and the address of your public node."
+    return ""
 
 
 def _marking(batch: Batch) -> Iterator[Measure]:
     story, images = batch.story, batch.images
     marked = [item for item in images if item.is_marked]
-    stamped = all(item.manifest and item.manifest["time"] for item in marked)
-    time = "time-stamped" if stamped else "dated by the registration"
-    state, share = _share(len(marked), batch)
-    by = f"C2PA manifest, {time}: {share}" if images else share
-    read = "facechain read IMAGE"
-    yield Measure(number="1.1.1", name="signed, time-stamped metadata", state=state, by=by, command=read)
-    state, share = _share(sum(item.has_watermark for item in images), batch)
+    is_stamped = all(item.manifest and item.manifest["time"] for item in marked)
+    time = "" if not marked else ", with a time stamp" if is_stamped else ", dated by the registration"
+    state, by = _share(len(marked), batch, f"have a valid C2PA manifest{time}")
+    yield Measure(
+        number="1.1.1",
+        name="signed, time-stamped metadata",
+        state=state,
+        by=by,
+        command="facechain read IMAGE",
+        trial=_certificate_trial(batch, state),
+    )
+    state, by = _share(
+        sum(item.has_watermark for item in images), batch, "have the watermark of their registration"
+    )
     side = min(story.header.width, story.header.height)
-    if state is State.NOT_DONE and side < LEAST_SIDE:
-        share = f"images of {side} pixels are too small for one, which takes {LEAST_SIDE}"
-    detect = "facechain detect IMAGE"
-    yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=share, command=detect)
+    if state is State.NOT_DONE and 0 < side < LEAST_SIDE:
+        by = f"A watermark needs {LEAST_SIDE} pixels a side; images of {side} pixels are too small."
+    yield Measure(number="1.1.2", name="imperceptible watermark", state=state, by=by, command=DETECT)
     audit = f"facechain audit {story.record.pixel_hash.hex()}"
     yield Measure(
         number="1.1.3",
         name="fingerprint or log",
         state=State.NOT_DONE if batch.against else State.DONE,
         by=batch.against
-        or f"registered in block {story.height} by {story.author_name or story.author.hex()}",
+        or f"Registered in block {story.height} by {story.author_name or story.author.hex()}.",
         command=audit,
         is_optional=True,
     )
-    earlier = sum(bool(item.manifest and item.manifest["earlier"]) for item in images)
-    kept = (
-        f"{earlier} images have earlier manifests, which are kept"
-        if earlier
-        else "no image had an earlier one"
-    )
-    state = State.DONE if images else State.UNKNOWN
-    yield Measure(number="1.2", name="marks of others stay", state=state, by=kept, command=f"{read} --json")
+    yield _earlier_marks(batch)
     stages = ", ".join(dict.fromkeys(fact.stage.stage_type.label for fact in story.stages))
     yield Measure(
         number="1.3",
         name="richer provenance",
         state=State.DONE if stages else State.NOT_DONE,
-        by=f"signed stages: {stages}" if stages else "the batch names no model, data or filter",
+        by=f"Signed stages: {stages}." if stages else "The batch names no model, data set or filter.",
         command=audit,
         is_optional=True,
     )
-    yield Measure(
-        number="1.4", name="visible label", state=State.YOURS, by="no label is set", is_optional=True
+    yield Measure(number="1.4", name="visible label", state=State.YOURS, by="", is_optional=True)
+
+
+def _earlier_marks(batch: Batch) -> Measure:
+    images = batch.images
+    lost = sum(item.has_lost_marks for item in images)
+    state, by = _share(len(images) - lost, batch, "have no earlier manifest missing or changed")
+    if images:
+        compared = sum(item.has_original for item in images)
+        by += f" {sum(item.has_earlier_marks for item in images)} carry one. " + (
+            f"{compared} were compared with their originals."
+            if compared
+            else "One that was removed before marking shows only with --originals."
+        )
+    return Measure(
+        number="1.2", name="earlier marks are kept", state=state, by=by, command="facechain read IMAGE --json"
     )
 
 
 def _detection(batch: Batch) -> Iterator[Measure]:
-    page = f"a page without an account: {batch.api}/detect"
     yield Measure(
         number="2.1",
         name="a detector, free of charge",
         state=State.DONE,
-        by=page,
-        command="facechain detect IMAGE",
+        by=f"The node's page {batch.api}/detect needs no account.",
+        command=DETECT,
+        trial=_address_trial(batch),
     )
     yield Measure(
         number="2.2",
         name="forensic detection",
         state=State.NOT_DONE,
-        by="unmarked images stay unknown",
+        by="Images that are neither marked nor registered are not detected.",
         is_optional=True,
     )
-    by = "each layer says how sure it is, and what its silence means"
+    by = "Each result names the signals that were found, and their confidence."
     yield Measure(
-        number="2.3",
-        name="results that people understand",
-        state=State.DONE,
-        by=by,
-        command="facechain detect IMAGE",
+        number="2.3", name="results that people understand", state=State.DONE, by=by, command=DETECT
     )
-    yield Measure(
-        number="2.4", name="literacy", state=State.YOURS, by="docs/marks.md may help", is_optional=True
-    )
+    yield Measure(number="2.4", name="literacy", state=State.YOURS, by="", is_optional=True)
 
 
 def _quality(batch: Batch) -> Iterator[Measure]:
     trusted = sum(bool(item.manifest and item.manifest["state"] == "trusted") for item in batch.images)
-    state, share = _share(trusted, batch)
+    state, by = _share(trusted, batch, "have a signer on the trust list (--trust)")
     yield Measure(
         number="3.1",
         name="effective",
         state=state,
-        by=f"the signer is one that --trust knows: {share}" if batch.images else share,
+        by=by,
         command="facechain read IMAGE --trust ROOTS",
+        trial=_certificate_trial(batch, state),
     )
-    by = "a changed file is noticed, and no unmarked picture was claimed among those measured"
+    by = "In facechain's own measurements, changed files were noticed and no unmarked image was claimed."
     yield Measure(number="3.2", name="reliable", state=State.DONE, by=by, command="make check-marks")
-    state, share = _share(sum(item.is_recovered for item in batch.images), batch)
-    by = f"the node finds the manifest of a JPEG copy without marks: {share}" if batch.images else share
+    target = "manifest" if batch.is_published else "registration"
+    recovered = sum(item.is_recovered for item in batch.images)
+    state, by = _share(recovered, batch, f"lead back to their {target} from a JPEG copy without metadata")
     yield Measure(number="3.3", name="robust", state=state, by=by, command="facechain detect COPY")
-    by = f"C2PA, IPTC's field, ISO 24138, Soft Binding Resolution API: {batch.api}/v1"
     yield Measure(
-        number="3.4", name="interoperable", state=State.DONE, by=by, command=f"curl {batch.api}/openapi.json"
+        number="3.4",
+        name="interoperable",
+        state=State.DONE,
+        by=f"C2PA, IPTC's source type, ISO 24138, and the Soft Binding Resolution API at {batch.api}/v1.",
+        command=f"curl {batch.api}/openapi.json",
+        trial=_address_trial(batch),
     )
 
 
@@ -180,14 +213,14 @@ def _organisation(batch: Batch) -> Iterator[Measure]:
         number="4.1",
         name="a documented process",
         state=State.DONE if has_stages else State.YOURS,
-        by="the signed stages of the batch" if has_stages else "the batch names no stages",
+        by="The batch has signed stages." if has_stages else "The batch names no stages.",
         command=f"facechain audit {story.record.pixel_hash.hex()}",
     )
     yield Measure(
         number="4.2",
         name="tests and monitoring",
         state=State.YOURS,
-        by="run this command for each batch: its exit code is for scripts",
+        by="Run this command for each batch, and check its exit code.",
         command=f"facechain compliance {story.batch.hex()}",
     )
     yield Measure(number="4.3", name="training of staff", state=State.YOURS, by="")
@@ -195,6 +228,6 @@ def _organisation(batch: Batch) -> Iterator[Measure]:
         number="4.4",
         name="cooperation with authorities",
         state=State.NOT_DONE if batch.against else State.DONE,
-        by=batch.against or "a proof that they check without you",
+        by=batch.against or "An authority can check a proof file without your help.",
         command=f"facechain audit {story.record.pixel_hash.hex()} --proof FILE",
     )

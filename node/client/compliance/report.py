@@ -6,11 +6,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from ....consensus.payloads import ImageBatch
+from ....consensus.publication import Publication
 from ....consensus.statement import BatchHeader, Statement
 from ....media.marks.trustmark_reader import TrustMarkReader
 from ..auditing.audit import Result, audit_hash
 from ..base.errors import NotFoundError, UsageError
-from .images import look_at_images
+from .images import CopyTracer, look_at_images
 from .measures import Batch, Measure, State, judge_measures
 
 if TYPE_CHECKING:
@@ -36,10 +37,32 @@ class Compliance:
             row for row in self.measures if not row.is_optional and row.state not in {State.DONE, State.YOURS}
         )
 
+    @property
+    def trial_only(self) -> tuple[Measure, ...]:
+        """The measures that are met only with a self-made certificate, or at an address that is not public."""
+        return tuple(row for row in self.measures if row.trial and row.state is State.DONE)
+
+    @property
+    def verdict(self) -> str:
+        """The overall result, for people."""
+        missing = [row.number for row in self.missing if row.state is not State.UNKNOWN]
+        unknown = [row.number for row in self.missing if row.state is State.UNKNOWN]
+        trial = [row.number for row in self.trial_only]
+        first = "Incomplete." if self.missing else "Complete for a trial only." if trial else "Complete."
+        lists = (("Not met", missing), ("Not checked", unknown), ("Met only in a trial set-up", trial))
+        details = [f"{label}: {', '.join(numbers)}." for label, numbers in lists if numbers]
+        return " ".join((first, *(details or ["Every required measure that facechain can check is met."])))
+
     def to_json(self) -> dict[str, Any]:
         """Return the report as `facechain compliance --json` prints it."""
         measures = [row.as_json() for row in self.measures]
-        return {"batch": self.batch.hex(), "complete": not self.missing, "measures": measures}
+        return {
+            "batch": self.batch.hex(),
+            "complete": not self.missing,
+            "trial_only": bool(self.trial_only),
+            "verdict": self.verdict,
+            "measures": measures,
+        }
 
 
 async def check_compliance(
@@ -52,19 +75,46 @@ async def check_compliance(
     trustmarks: TrustMarkReader | None,
     trusted: bytes | None,
     keeper: Keeper | None,
+    originals: Path | None = None,
 ) -> Compliance:
     """Return the report of a batch; see `AsyncNodeClient.compliance`."""
     if sample < 1:
         raise UsageError("sample", expected="at least one image", got=sample)
+    if originals is not None and images is None:
+        raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
     payload, header = await _open_batch(client, batch)
     story, against = await _verify(client, batch, payload, trusted, keeper)
     count = len(payload.records)
     size = min(sample, count)
     chosen = [payload.records[number * count // size] for number in range(size)]
-    found = look_at_images(
-        client, chosen, header, folder=images, trust=trust, trustmarks=trustmarks or TrustMarkReader(None)
+    details = () if story.model is None else story.model.stage.details
+    is_published = Publication.of(public=header.public, model_details=details) is Publication.PUBLISHED
+    reader = trustmarks or TrustMarkReader(None)
+    tracer = CopyTracer(
+        client=client,
+        batch=batch,
+        has_perceptual_hashes=header.public,
+        trusted=trusted,
+        keeper=keeper,
+        trustmarks=reader,
     )
-    facts = Batch(story=story, against=against, images=[item async for item in found], api=client.api)
+    found = look_at_images(
+        client,
+        chosen,
+        header,
+        folder=images,
+        trust=trust,
+        trustmarks=reader,
+        originals=originals,
+        tracer=None if is_published else tracer,
+    )
+    facts = Batch(
+        story=story,
+        against=against,
+        images=[item async for item in found],
+        api=client.api,
+        is_published=is_published,
+    )
     return Compliance(batch=batch, measures=tuple(judge_measures(facts)))
 
 
@@ -82,7 +132,7 @@ async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, Batch
 async def _verify(
     client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: Keeper | None
 ) -> tuple[Story, str]:
-    """Return what verified evidence says of the batch, and what speaks against it."""
+    """Return what verified evidence says of the batch, and why it is not verified, if it is not."""
     found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
     for claim in found.claims:
         if claim.story is not None and claim.story.batch == digest and claim.judged is not None:

@@ -1,0 +1,31 @@
+"""A compliance report, as lines for a terminal."""
+
+from __future__ import annotations
+
+import textwrap
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from ...node.client.compliance.report import Compliance
+
+COLUMNS: Final = 100
+INDENT: Final = " " * 7
+
+
+def compliance_lines(report: Compliance) -> list[str]:
+    """Return the verdict, then each measure with its state, its evidence and the command that shows it."""
+    names = [f"{row.name}{' (optional)' * row.is_optional}" for row in report.measures]
+    width = max(map(len, names))
+    lines = [*_wrapped(report.verdict, ""), ""]
+    for row, name in zip(report.measures, names, strict=True):
+        lines.append(
+            f"{row.number:{len(INDENT)}}{name:{width}}  {row.state}{', trial only' * bool(row.trial)}"
+        )
+        lines += [line for text in (row.by, row.trial, row.command) for line in _wrapped(text, INDENT)]
+    return lines
+
+
+def _wrapped(text: str, indent: str) -> list[str]:
+    return textwrap.wrap(
+        text, COLUMNS, initial_indent=indent, subsequent_indent=indent, break_on_hyphens=False
+    )
