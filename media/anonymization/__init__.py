@@ -1,0 +1,1 @@
+"""Replaces the faces in photographs with synthetic ones. It needs neither torch nor a node."""
