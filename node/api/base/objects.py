@@ -183,6 +183,11 @@ class ObjectFolder:
 
     def keep(self, digest: bytes, data: bytes) -> bool:
         """Keep an image, plain or encrypted, whose bytes are known to hash to `digest`; see :meth:`put`."""
+        is_new = self._keep(digest, data)
+        self._warn()
+        return is_new
+
+    def _keep(self, digest: bytes, data: bytes) -> bool:
         if not is_plain(data) and not is_sealed(data):
             check_image(data)
         with self._lock:
@@ -198,13 +203,14 @@ class ObjectFolder:
                 self._writing_bytes -= len(data)
         if self._fetched is not None:
             self._fetched.remove((digest,))
-        self._warn()
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
         """Keep images, given as hash and bytes, and return how many were new; the first failure ends it."""
         if self.files.remote is None:
-            return sum(self.keep(*file) for file in files)
+            kept = sum(self._keep(*file) for file in files)
+            self._warn()  # once for all, since it asks the disk
+            return kept
         with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
             return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
 
