@@ -33,6 +33,7 @@ class Entry:
 _NETWORK: Final = "Network"
 _PROOF: Final = "Registration and audit"
 _MARKS: Final = "Marks in pictures (needs the extra 'c2pa')"
+_PHOTOGRAPHS: Final = "Photographs of real people"
 _RIGHTS: Final = "Keys and roles"
 _PRODUCER: Final = "Producer (needs the extra 'producer')"
 _TRIAL: Final = "Try it on this machine"
@@ -117,6 +118,11 @@ COMMANDS: Final = {
         target="cli.marks.compliance:compliance",
         summary="Tell which measures of the EU's Code of Practice hold for a batch.",
     ),
+    "anonymize": Entry(
+        section=_PHOTOGRAPHS,
+        target="cli.photographs.anonymize:anonymize",
+        summary="Replace the faces in photographs with synthetic ones.",
+    ),
     "key": Entry(section=_RIGHTS, target="cli.rights.key:key", summary="Make and keep signing keys."),
     "role": Entry(section=_RIGHTS, target="cli.rights.role:role", summary="Grant and revoke roles."),
     "view": Entry(
@@ -186,6 +192,9 @@ COMMANDS: Final = {
 }
 """Every command by name, in the order of the help page; targets are relative to the package `facechain`."""
 
+SPELLINGS: Final = {"anonymise": "anonymize"}
+"""Other names of commands, which the help does not list."""
+
 
 class LazyGroup(click.Group):
     """A group whose commands are loaded from `COMMANDS` when they are asked for."""
@@ -198,6 +207,12 @@ class LazyGroup(click.Group):
         """Import and return the command, or None when the table does not have it."""
         entry = COMMANDS.get(cmd_name)
         return load(entry) if entry else None
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        """Take another spelling for the command itself, so that it reads the same environment variables."""
+        return super().resolve_command(ctx, [SPELLINGS.get(args[0], args[0]), *args[1:]])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
         """Return the commands that begin so, without loading any, or else the options."""

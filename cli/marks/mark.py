@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
+from ..common.failures import raise_failures
 from ..common.keyring import public_key
 from ..common.marking import mark_signer_options, open_marker
 from ..common.model_options import model_options, weights_hash
@@ -15,7 +16,6 @@ from ..common.output import emit, say, say_left_out
 from ..common.submitting import bars
 from ..common.trusted_network import trusted_network
 from ..common.watermarking import WatermarkCommand, watermark_options
-from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...media.marks.marked_files import MarkReport
@@ -130,16 +130,4 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.copy}: {note}")
-    problems = [_named(failure.source, failure.error) for failure in report.failed]
-    for problem in problems[1:]:
-        say(f"error: {problem}")
-    if problems:
-        raise problems[0]
-
-
-def _named(source: str, error: Any) -> Exception:
-    """Return an error that says which picture it is about, with the exit code that it had."""
-    line = error.diagnostics()
-    named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")
-    named.exit_code = getattr(error, "exit_code", named.exit_code)
-    return named
+    raise_failures((failure.source, failure.error) for failure in report.failed)

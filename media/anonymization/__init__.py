@@ -1,1 +1,30 @@
-"""Replaces the faces in photographs with synthetic ones. It needs neither torch nor a node."""
+"""Replaces the faces in photographs with synthetic ones. It needs neither torch nor a node.
+
+Names are imported on first use, so that `submit` reads the record of a result folder without loading OpenCV.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from .detection import ALIGNED
+    from .files import anonymize_files
+    from .k_anonymous import release_k_anonymous
+    from .photograph import anonymize_image
+    from .yunet import open_detector
+
+__all__ = ("ALIGNED", "anonymize_files", "anonymize_image", "open_detector", "release_k_anonymous")
+
+_MODULES: Final = {
+    "ALIGNED": "detection",
+    "anonymize_files": "files",
+    "anonymize_image": "photograph",
+    "open_detector": "yunet",
+    "release_k_anonymous": "k_anonymous",
+}
+
+
+def __getattr__(name: str) -> object:
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f".{_MODULES[name]}", __name__), name)

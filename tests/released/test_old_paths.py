@@ -104,12 +104,12 @@ def test_a_name_that_moved_is_imported_from_its_old_module() -> None:
 
 
 def test_the_manual_names_the_whole_python_api() -> None:
-    from facechain.media import marks
+    from facechain.media import anonymization, marks
     from facechain.node import client
 
     section = (ROOT / "docs" / "compatibility.md").read_text("utf-8").partition("## Python API")[2]
     named = set(re.findall(r"`(\w+)`", section.partition("\n## ")[0]))
-    assert named == {*client._PLACES, *marks.__all__}
+    assert named == {*client._PLACES, *marks.__all__, *anonymization.__all__}
 
 
 def test_errors_of_the_client_are_caught_by_their_old_names() -> None:

@@ -20,6 +20,7 @@ from ....consensus.base.hashing import sha256
 from ....consensus.records import NO_CLUSTER, RECORD_BYTES, Record, Records
 from ....media.files.source import Source, SubSource
 from ....media.watermark_code import NUMBERING_FILE
+from .anonymized import select_results
 from .examining import ImageFacts
 from .images import IMAGES_MAX, Progress, examine_all, manifest_bytes
 from .listed import ListedImages
@@ -172,6 +173,7 @@ def _read_plain(
 ) -> BatchFolder:
     _check_none_produced(source)
     found = read_images_of(path, source, _sidecars(source), on_progress, skip_damaged=skip_damaged)
+    found, replacement = select_results(path, source, found) or (found, None)
     watermarks = find_numbers(path, source, found.images)
     seeds = {name: seed for name, (seed, _) in watermarks.by_name.items()}
     numbers = {name: number for name, (_, number) in watermarks.by_name.items()}
@@ -211,6 +213,8 @@ def _read_plain(
         disclosures=_disclosures(source, images),
         has_indices_from_names=not numbers and indices != list(range(len(names))),
     )
+    if replacement is not None:
+        return replace(folder, public=False, stages=(replacement,), model=replacement.label)
     return _with_marked_model(folder, {image.model for image in images})
 
 

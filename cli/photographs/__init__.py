@@ -1,0 +1,1 @@
+"""The section "Photographs of real people" of `facechain -h`."""

@@ -1,0 +1,106 @@
+"""Where the aligned crop of a face lies in an image, and resampling between the two.
+
+Points are complex numbers, x + iy, with pixel centres at integers. A rotation with a scale is then one multiplication.
+"""
+
+from __future__ import annotations
+
+import cmath
+import math
+from dataclasses import dataclass
+from typing import Any, Final, TypeAlias
+
+import cv2
+import numpy as np
+from numpy.typing import NDArray
+
+from .face_crop import TEMPLATE
+
+Array: TypeAlias = NDArray[Any]
+Box: TypeAlias = tuple[int, int, int, int]
+"""Left, top, right and bottom; the last two are outside."""
+
+LANDMARKS: Final[Array] = TEMPLATE.astype(float) @ (1, 1j)
+"""Of the aligned crop: eyes, nose and mouth corners."""
+_MIDDLE: Final = complex(LANDMARKS.mean())
+_FIT: Final[Array] = np.linalg.pinv((LANDMARKS - _MIDDLE)[:, None])[0]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Placement:
+    """A similarity transform: the point `p` of a crop lies at `origin + step * p` in the image."""
+
+    origin: complex
+    step: complex
+
+    @classmethod
+    def fit(cls, landmarks: Array, *, min_scale: float = 0.0) -> Placement:
+        """Return the transform that brings the crop's landmarks closest to those of a face, by least squares."""
+        step = complex(_FIT @ landmarks) or 1
+        step *= max(1.0, min_scale / abs(step))
+        return cls(origin=complex(landmarks.sum()) / len(landmarks) - step * _MIDDLE, step=step)
+
+    @property
+    def scale(self) -> float:
+        """Pixels of the image for one of the crop."""
+        return abs(self.step)
+
+    def to_image(self, points: Array) -> Array:
+        """Return where points of the crop lie in the image."""
+        return np.asarray(self.origin + self.step * points)
+
+    def to_crop(self, points: Array) -> Array:
+        """Return where points of the image lie in the crop."""
+        return np.asarray((points - self.origin) / self.step)
+
+    def within(self, outer: Placement) -> Placement:
+        """Return the placement in a larger image, in which `outer` places this one's image."""
+        return Placement(origin=outer.origin + outer.step * self.origin, step=outer.step * self.step)
+
+    def tilted(self, radians: float) -> Placement:
+        """Return the placement turned about the middle of the face."""
+        step = self.step * cmath.rect(1, radians)
+        return Placement(origin=self.origin + (self.step - step) * _MIDDLE, step=step)
+
+    def padded(self, margin: int) -> Placement:
+        """Return the placement of a crop that has `margin` more pixels on each side."""
+        return Placement(origin=self.origin - self.step * margin * (1 + 1j), step=self.step)
+
+    def bounds(self, side: int, image: Array) -> Box:
+        """Return the part of an image that a square crop touches."""
+        return enclosing(self.to_image(np.array([0, 1, 1j, 1 + 1j]) * (side + 1) - (1 + 1j)), image)
+
+    def cut(self, image: Array, side: int) -> Array:
+        """Return a square crop, shrunk without aliasing. Beyond the image's edges, they are repeated."""
+        left, top, right, bottom = self.bounds(side, image)
+        part, matrix = image[top:bottom, left:right], self._matrix(left, top)
+        if self.scale > 1:
+            sides = np.array([right - left, bottom - top])
+            smaller = np.ceil(sides / self.scale).astype(int)
+            part = cv2.resize(part, smaller.tolist(), interpolation=cv2.INTER_AREA)
+            matrix[:, 2] += 0.5
+            matrix *= (smaller / sides)[:, None]
+            matrix[:, 2] -= 0.5
+        flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+        return cv2.warpAffine(part, matrix, (side, side), flags=flags, borderMode=cv2.BORDER_REPLICATE)
+
+    def spread(self, crop: Array, box: Box, *, interpolation: int = cv2.INTER_LINEAR) -> Array:
+        """Return a crop resampled to the pixels of a part of the image."""
+        left, top, right, bottom = box
+        size = (right - left, bottom - top)
+        return cv2.warpAffine(
+            crop, self._matrix(left, top), size, flags=interpolation, borderMode=cv2.BORDER_REPLICATE
+        )
+
+    def _matrix(self, left: int, top: int) -> Array:
+        step, origin = self.step, self.origin - complex(left, top)
+        return np.array([[step.real, -step.imag, origin.real], [step.imag, step.real, origin.imag]])
+
+
+def enclosing(points: Array, image: Array) -> Box:
+    """Return the smallest box around points, cut to an image. It has at least one pixel."""
+    height, width = image.shape[:2]
+    left = min(max(math.floor(points.real.min()), 0), width - 1)
+    top = min(max(math.floor(points.imag.min()), 0), height - 1)
+    right = max(min(math.ceil(points.real.max()) + 1, width), left + 1)
+    return left, top, right, max(min(math.ceil(points.imag.max()) + 1, height), top + 1)

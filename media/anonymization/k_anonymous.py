@@ -1,0 +1,123 @@
+"""Releases a k-anonymous set: one synthetic face for each group of at least k different people.
+
+Every person is in exactly one group and counts once in it, however many images show them. A released face is drawn from the
+mean steering values of its group alone. It has no real pixel, and nothing in the folder names a person or an image.
+
+Source: the grouping is MDAV (Domingo-Ferrer and Torra 2005, doi:10.1007/s10618-005-0007-5), one group at a time.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import numpy as np
+from PIL import Image
+
+from ..errors import ConfigError
+from ..files.writing import Durability, write_file
+from .alignment import Array
+from .face_crop import SIDE, scaled
+from .files import check_empty
+from .photograph import shipped_painter
+
+if TYPE_CHECKING:
+    from ..marks.marker import Marker
+    from .painter import FacePainter
+
+GROUPS_FILE: Final = "groups.csv"
+CHUNK: Final = 64
+"""Faces that go through a network together."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    """People and the face that stands for them."""
+
+    face: Path
+    people: tuple[str, ...]
+    """Their names, which are written nowhere. Whoever publishes them undoes the anonymity."""
+
+
+def release_k_anonymous(
+    images: Array,
+    people: Sequence[str],
+    out: Path | str,
+    *,
+    k: int,
+    marker: Marker | None = None,
+    painter: FacePainter | None = None,
+) -> tuple[Group, ...]:
+    """Write one synthetic face for each group of k to 2k - 1 similar people, and a table of the groups' sizes.
+
+    Args:
+        images: aligned face crops, (N, 64, 64, 3) RGB of 8 bits.
+        people: who is in each image.
+        out: a new or empty folder.
+        k: the least number of different people in a group.
+        marker: signs each face as generated.
+        painter: as in `anonymize_image`.
+
+    Raises:
+        ConfigError: an image names nobody, or there are fewer than k people.
+        TargetExistsError: `out` holds files.
+    """
+    folder, painter, rng = Path(out), painter or shipped_painter(), np.random.default_rng()
+    _check(images, people, k)
+    check_empty(folder)
+    names, person = np.unique(np.array(people, dtype=object), return_inverse=True)
+    values = np.concatenate(
+        [painter.describe(images[at : at + CHUNK]) for at in range(0, len(images), CHUNK)]
+    )
+    means = np.zeros((len(names), values.shape[1]), np.float32)
+    np.add.at(means, person, values / np.bincount(person)[person, None])
+    members = group_points(scaled(means), k)
+    members = [members[number] for number in rng.permutation(len(members))]  # MDAV begins with the outliers
+    folder.mkdir(parents=True, exist_ok=True)
+    groups = []
+    for number, group in enumerate(members):
+        file = io.BytesIO()
+        Image.fromarray(painter.synthesize(means[group].mean(axis=0, keepdims=True), rng=rng)[0]).save(
+            file, "PNG"
+        )
+        data, face = file.getvalue(), folder / f"{number:08d}.png"
+        write_file(face, marker(data) if marker else data, durability=Durability.NONE, replace=False)
+        groups.append(Group(face=face, people=tuple(names[group])))
+    rows = "".join(f"{group.face.name},{len(group.people)}\n" for group in groups)
+    write_file(folder / GROUPS_FILE, f"file,people\n{rows}".encode(), replace=False)
+    return tuple(groups)
+
+
+def group_points(points: Array, k: int) -> list[Array]:
+    """Split at least k points (N, D) into groups of k neighbours; the last has up to 2k - 1. Returns their indices."""
+    left, groups = np.arange(len(points)), []
+    while len(left) >= 2 * k:
+        rest = points[left]
+        outlier = rest[np.square(rest - rest.mean(axis=0)).sum(axis=1).argmax()]
+        order = np.argpartition(np.square(rest - outlier).sum(axis=1), k)
+        groups.append(left[order[:k]])
+        left = left[order[k:]]
+    return [*groups, left]
+
+
+def _check(images: Array, people: Sequence[str], k: int) -> None:
+    if images.dtype != np.uint8 or images.shape != (len(people), SIDE, SIDE, 3):
+        raise ConfigError(
+            "the images cannot be used",
+            expected=f"uint8 {(len(people), SIDE, SIDE, 3)}, one for each name",
+            got=f"{images.dtype} {images.shape}",
+        )
+    if unknown := sum(not name for name in people):
+        raise ConfigError(
+            f"it is unknown who is in {unknown:,} of {len(people):,} images, so groups of different people cannot be formed",
+            hint="add a labels.csv with the columns file and identity that names every image",
+        )
+    if not 2 <= k <= len(set(people)):
+        raise ConfigError(
+            "the size of the groups cannot be used",
+            expected=f"at least 2, and at most the number of people ({len(set(people)):,})",
+            got=str(k),
+        )

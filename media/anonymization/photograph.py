@@ -1,0 +1,85 @@
+"""Anonymises one image in memory: from the bytes of a file to those of a new one."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import cache
+
+import numpy as np
+
+from ..pixels.samples import OPAQUE, flatten
+from .bare_image import BareImage, read_bare
+from .detection import Detector, Face
+from .painter import FacePainter
+from .replacement import CoveredFace, replace_faces
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AnonymizedImage:
+    """An image without its faces and its metadata."""
+
+    data: bytes
+    """A file of the original's format."""
+    width: int
+    height: int
+    faces: tuple[CoveredFace, ...]
+    """Empty when none was found, which does not prove that there is none."""
+    notes: tuple[str, ...]
+    """Sentences on what could not be kept."""
+
+
+@cache
+def shipped_painter() -> FacePainter:
+    """Return the painter with the weights that come with facechain."""
+    return FacePainter()
+
+
+def anonymize_image(
+    data: bytes,
+    detector: Detector,
+    *,
+    steer: bool = True,
+    painter: FacePainter | None = None,
+    rng: np.random.Generator | None = None,
+) -> AnonymizedImage:
+    """Replace every face of an image with a synthetic one, or with a solid fill where it cannot be aligned.
+
+    Args:
+        data: the bytes of an image file.
+        detector: from `open_detector`, or `ALIGNED`.
+        steer: let pose, light, skin tone and a few attributes of each real face steer the new one.
+        painter: another model than the one that comes with facechain.
+        rng: for repeatable results; by default every call draws new faces.
+
+    Raises:
+        ImageRejected: it is no image, is damaged, exceeds a limit, or has several frames or pages.
+    """
+    image = read_bare(data)
+    faces, kept = replace_faces(
+        image.rgb,
+        _find(image, detector),
+        painter or shipped_painter(),
+        steer=steer,
+        rng=rng or np.random.default_rng(),
+    )
+    if image.alpha is not None:
+        image.alpha[kept == 0] = OPAQUE
+    height, width = kept.shape
+    return AnonymizedImage(data=image.encode(), width=width, height=height, faces=faces, notes=image.notes)
+
+
+def _find(image: BareImage, detector: Detector) -> list[Face]:
+    """Return the faces in the colours, and those that only the transparency draws on a white or a black page."""
+    faces = list(detector.find(image.rgb))
+    if image.alpha is not None:
+        on_white = flatten(np.dstack((image.rgb, image.alpha)))
+        for shown in (on_white, on_white - (OPAQUE - image.alpha[..., None])):
+            faces += [
+                face for face in detector.find(shown) if not any(_is_same(face, other) for other in faces)
+            ]
+    return faces
+
+
+def _is_same(face: Face, other: Face) -> bool:
+    size = max(face.box[2] - face.box[0], face.box[3] - face.box[1])
+    return all(abs(one - two) < size / 3 for one, two in zip(face.box, other.box, strict=True))

@@ -1,0 +1,85 @@
+"""Results of `facechain anonymize` as a batch: private, and with a stage that says what they are.
+
+The original of such an image would match its perceptual hash, so there is no way to register it in public. Results are
+known by the record in their folder, or else by their manifests.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from ....consensus.audit.content import REPLACED_FACES_DETAIL
+from ....media.anonymization.record import MODEL_NAME, RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, Record
+from ....media.files.source import Source, read_path
+from .plain import PlainImages
+from .source import BatchRejected
+from .stages import StageDraft, model_stage
+
+
+def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
+    """Return the images with replaced faces and their stage; None when these are no results.
+
+    Every other image is left out: it may be an original, or have the pixels of one.
+
+    Raises:
+        BatchRejected: no image has replaced faces, or the results have more than one origin.
+    """
+    record = _record_of(path, source, found)
+    if record is None:
+        return _by_manifests(path, found)
+    results = frozenset(entry.file_hash for entry in record.images.values() if entry.has_faces)
+    images = tuple(image for image in found.images if image.file_hash in results)
+    if not images:
+        raise BatchRejected(
+            f"{path} has no image in which facechain anonymize replaced a face",
+            advice="images without a face, and those that were changed afterwards, are not registered",
+        )
+    others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
+    left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})
+    details = record.details(frozenset(image.file_hash for image in images))
+    stage = replace(model_stage(record.method.model), details=details)
+    return replace(found, images=images, left_out=tuple(left_out)), stage
+
+
+def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
+    """Return the record among the files, or that of a folder above them which lists one of the images."""
+    inside = [name for name in source.names if name.rpartition("/")[2] == RECORD_FILE]
+    if not inside:
+        hashes = {image.file_hash for image in found.images}
+        listing = (
+            item for item in _records_above(path) if any(e.file_hash in hashes for e in item.images.values())
+        )
+        return next(listing, None)
+    name, folder = inside[0], inside[0].removesuffix(RECORD_FILE)
+    if len(inside) > 1 or not all(image.name.startswith(folder) for image in found.images):
+        raise BatchRejected(
+            f"{source.describe(name)} shows that {path} has anonymised photographs among other images",
+            advice="submit each folder of results by itself",
+        )
+    return Record.decode(source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected)
+
+
+def _records_above(path: Path) -> Iterator[Record]:
+    for folder in path.resolve().parents if path.exists() else ():
+        file = folder / RECORD_FILE
+        with suppress(BatchRejected, OSError):  # another program's file of this name
+            if file.is_file():
+                yield Record.decode(
+                    read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected
+                )
+
+
+def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
+    models = {image.model for image in found.images}
+    model = next((model for model in models if model and model.name == MODEL_NAME), None)
+    if model is None:
+        return None
+    if len(models) > 1:
+        raise BatchRejected(
+            f"{path} has photographs with replaced faces among other images",
+            advice="submit those by themselves",
+        )
+    return found, replace(model_stage(model), details=(REPLACED_FACES_DETAIL,))

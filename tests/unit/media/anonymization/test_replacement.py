@@ -1,0 +1,92 @@
+"""No pixel of a real face reaches the painting network or the result."""
+
+import numpy as np
+import pytest
+
+from facechain.media.anonymization.alignment import LANDMARKS, Placement
+from facechain.media.anonymization.detection import Face
+from facechain.media.anonymization.face_crop import MASK
+from facechain.media.anonymization.painter import FacePainter
+from facechain.media.anonymization.photograph import shipped_painter
+from facechain.media.anonymization.replacement import FILL, replace_faces
+from support.photographs import scene
+
+
+def face(origin, step):
+    return Face(box=(0, 0, 1, 1), placement=Placement(origin=origin, step=step))
+
+
+LAYOUTS = {
+    "aligned": [face(0, 1)],
+    "tiny": [face(100.3 + 80.6j, 0.2)],
+    "large and tilted": [face(110 - 40j, 3.3 * np.exp(0.4j))],
+    "cut by the corner": [face(-50 - 70j, 1.7)],
+    "overlapping": [face(80 + 60j, 1.5), face(115 + 75j, 1.2 * np.exp(-0.3j)), face(100 + 110j, 0.6)],
+    "beside a fill": [face(80 + 60j, 1.5), Face(box=(140, 90, 200, 170), placement=None)],
+}
+
+
+class Watched(FacePainter):
+    """The real painter. It notes the crops that it paints, and can be held to given steering values."""
+
+    def __init__(self):
+        super().__init__()
+        self.crops, self.values = [], None
+
+    def describe(self, crops, *, blind=False):
+        if blind or self.values is None:
+            self.values = super().describe(crops, blind=blind)
+        return self.values
+
+    def paint(self, crops, values, *, rng=None):
+        self.crops.append(crops.copy())
+        return super().paint(crops, values, rng=rng)
+
+
+def replaced(image, faces, painter, *, steer):
+    image = image.copy()
+    covered, kept = replace_faces(image, faces, painter, steer=steer, rng=np.random.default_rng(1))
+    return image, covered, kept
+
+
+@pytest.mark.parametrize("steer", [False, True])
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_the_result_depends_on_the_faces_only_through_the_steering_values(layout, steer):
+    painter, faces, image = Watched(), LAYOUTS[layout], scene(300, 260)
+    first, _, kept = replaced(image, faces, painter, steer=steer)
+    other = np.where(kept[..., None], image, np.random.default_rng(2).integers(0, 256, image.shape, np.uint8))
+    second, _, _ = replaced(other, faces, painter, steer=steer)
+    assert np.array_equal(*painter.crops)
+    assert np.array_equal(first, second)
+
+    rows, columns = np.nonzero(MASK)
+    for placement in filter(None, (item.placement for item in faces)):
+        points = placement.to_image(columns + 1j * rows if placement.scale >= 1 else LANDMARKS).round()
+        points = points[(points.real >= 0) & (points.real < 300) & (points.imag >= 0) & (points.imag < 260)]
+        assert not kept[points.imag.astype(int), points.real.astype(int)].any()
+
+
+def test_steering_carries_the_skin_tone_over():
+    faces, image = LAYOUTS["aligned"], scene(64, 64)
+    light, dark = (
+        np.where(MASK[..., None], np.uint8(tone), image) for tone in ((230, 190, 170), (90, 60, 45))
+    )
+    results = [replaced(item, faces, shipped_painter(), steer=True)[0] for item in (light, dark)]
+    assert results[0][MASK].mean() > results[1][MASK].mean() + 40
+    assert np.array_equal(results[0][~MASK], image[~MASK])
+
+
+def test_a_face_without_placement_gets_a_solid_fill_and_the_rest_stays():
+    image = scene(300, 260)
+    result, (covered,), _ = replaced(
+        image, [Face(box=(10, 20, 60, 90), placement=None)], shipped_painter(), steer=True
+    )
+    image[20:90, 10:60] = FILL
+    assert np.array_equal(result, image)
+    assert (covered.box, covered.is_replaced) == ((10, 20, 60, 90), False)
+
+
+def test_a_black_and_white_photograph_gets_no_coloured_face():
+    image = np.repeat(scene(300, 260)[..., :1], 3, axis=2)
+    result, _, _ = replaced(image, LAYOUTS["overlapping"], shipped_painter(), steer=False)
+    assert not np.ptp(result, axis=2).any()
