@@ -20,7 +20,7 @@ def make_reference(pixels: Pixels) -> bytes:
     from PIL import Image
 
     image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
-    image.thumbnail((REFERENCE_SIDE_PIXELS, REFERENCE_SIDE_PIXELS), Image.Resampling.BOX, reducing_gap=None)
+    image.thumbnail((REFERENCE_SIDE_PIXELS, REFERENCE_SIDE_PIXELS), Image.Resampling.BICUBIC)
     file = BytesIO()
     image.save(file, "JPEG", quality=_QUALITY, subsampling=0)
     return file.getvalue()

@@ -11,7 +11,7 @@ from typing import Final
 
 from ...consensus.block import Block
 from ...consensus.payloads import Retract
-from ...consensus.publication import FileState
+from ...consensus.publication import FileState, Publication
 from ...consensus.state import StateView
 from ...consensus.statement import Statement
 from ..blocks.index import ChainReader, Place
@@ -54,8 +54,16 @@ class MissingImages:
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
         """Return what is missing of a block."""
-        images = self._images(height)
+        images = self._images(height) if self._may_have_files(height) else None
         return () if images is None else self._missing(images)
+
+    def _may_have_files(self, height: int) -> bool:
+        """Spare the look-up of each file where all batches are unpublished, as are most of a generator service's."""
+        with self._chain.snapshot() as chain:
+            body = chain.body(chain.block_hash(height) or bytes(32))
+            numbered = () if body is None else enumerate(body.statements)
+            places = (Place(height, index) for index, item in numbered if item.header.batch is not None)
+            return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
 
     def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
         """Return what is missing of the highest block that lacks images, and the height up to which none was looked at."""

@@ -100,6 +100,10 @@ class FileStates:
         found = self.status(chain, digest)
         return None if found is None else found.state
 
+    def publication_at(self, chain: ChainReader, place: Place) -> Publication:
+        """Return the choice of the batch at a place, whatever other batches say about its files."""
+        return self._batch(chain, place).choice.publication
+
     def _batch(self, chain: ChainReader, place: Place) -> _Batch:
         kept = self._batches.get(place)
         if kept is not None and kept.tip == chain.tip_hash():

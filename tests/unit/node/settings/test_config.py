@@ -89,6 +89,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deny = ["{HASH}"]
         wire_version = 1
         fetched_images_mib = 0
+        references_mib = 0
         uploaded_images_mib = 5
         max_image_mib = 64
         image_store = "s3://images/node-1"
@@ -129,6 +130,7 @@ def test_every_kind_from_a_file(tmp_path: Path) -> None:
         deny=(PeerPattern(node_key=bytes.fromhex(HASH)),),
         wire_version=1,
         fetched_images_mib=0,
+        references_mib=0,
         uploaded_images_mib=5,
         max_image_mib=64,
         image_store="s3://images/node-1",
