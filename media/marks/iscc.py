@@ -27,18 +27,20 @@ BORDER_TOLERANCE: Final = 16
 BORDERS_MAX: Final = 16
 
 
-def describe_binding(pixels: Pixels, file: bytes | None, *, is_plain: bool = False) -> dict[str, Any]:
+def describe_binding(
+    pixels: Pixels, file: bytes | None, *, shown: Image.Image | None = None
+) -> dict[str, Any]:
     """Return the content of the assertion, but for its algorithm.
 
     `file`: the bytes into which the manifest will be put. Without them, the binding has the Image-Code alone.
-    `is_plain`: the file is opaque RGB without an orientation, so it displays `pixels` and need not be decoded again.
+    `shown`: the RGB image that the file displays, which saves decoding it.
     """
     from ... import __version__
 
     if file is None:
         value = fingerprint(pixels)
     else:
-        value = _joined(fingerprint(pixels), file) if is_plain else soft_binding(file)
+        value = soft_binding(file) if shown is None else _joined(_image_code(shown), file)
     return {
         # C2PA's library takes JSON, which has no bytes. IEP-0020 allows a list of numbers for this reason.
         "blocks": [{"scope": {}, "value": list(value)}],
@@ -109,7 +111,19 @@ def _without_borders(image: Image.Image) -> Image.Image:
 def _content_box(image: Image.Image, tolerance: int) -> tuple[int, int, int, int] | None:
     """Return the box around the pixels that differ from the top left one by more than `tolerance`."""
     corner = image.crop((0, 0, 1, 1)).tobytes()
-    return image.point([abs(level - own) > tolerance for own in corner for level in range(256)]).getbbox()
+    differs = [abs(level - own) > tolerance for own in corner for level in range(256)]
+    width, height = image.size
+    edges = (
+        (0, 0, width, 1),
+        (0, 0, 1, height),
+        (width - 1, 0, width, height),
+        (0, height - 1, width, height),
+    )
+    if all(
+        image.crop(edge).point(differs).getbbox() for edge in edges
+    ):  # most images: the inside need not be read
+        return 0, 0, width, height
+    return image.point(differs).getbbox()
 
 
 def _unit(code: str) -> bytes:

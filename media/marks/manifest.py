@@ -14,6 +14,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from PIL.Image import Image
+
 from ...consensus.audit.content import REPLACED_FACES
 from ...consensus.base.hashing import sha256
 from ..pixels.image import Pixels, pixel_hash
@@ -91,12 +93,12 @@ def define_manifest(
     has_earlier: bool,
     file: bytes | None = None,
     source: str = TRAINED,
-    is_plain: bool = False,
+    shown: Image | None = None,
 ) -> dict[str, Any]:
     """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`.
 
     `file`: the bytes into which the manifest will be put. `source`: the address of its Digital Source Type.
-    `is_plain`: see `describe_binding`.
+    `shown`: the RGB image that `file` displays, if it is at hand.
     """
     from ... import __version__
 
@@ -114,7 +116,7 @@ def define_manifest(
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:
         actions.append({"action": "c2pa.watermarked.bound"})
-    fingerprint = describe_binding(pixels, file, is_plain=is_plain)
+    fingerprint = describe_binding(pixels, file, shown=shown)
     assertions = [
         ("c2pa.actions.v2", {"actions": actions, "allActionsIncluded": True}),
         (REGISTRATION, registration),

@@ -55,14 +55,16 @@ class MarkedFile:
     data: bytes
     notes: tuple[str, ...]
     pixels: Pixels
+    pixel_hash: bytes
     look: bytes
     """The perceptual hash."""
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
-        """Take the perceptual hash from the manifest's registration, if that has it."""
+        """Take the hashes from the manifest's registration, as far as it has them."""
         look = bytes.fromhex(registration[LOOK]) if LOOK in registration else perceptual_hash(pixels)
-        return cls(data=data, notes=notes, pixels=pixels, look=look)
+        digest = bytes.fromhex(registration["pixel_hash"])
+        return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
 
 
 class Marker:
@@ -136,12 +138,15 @@ class Marker:
         """
         if image.mode != "RGB" or self._watermarks is not OWN:
             return self.mark_file(encoding.encode(image), watermark, seed=seed)
-        written, pixels = write_new_file(image, encoding, watermark)
+        written, shown = write_new_file(image, encoding, watermark)
+        pixels = Pixels(
+            width=shown.width, height=shown.height, rgb=shown.tobytes(), media_type=encoding.format.media_type
+        )
         data, source = written.data, choose_source(written.data, self._options.source_type)
         written = written.then(lambda file: with_source(file, source))
         registration = self._describe(data, pixels, watermark, seed if watermark else None)
         definition = define_manifest(
-            pixels, registration, has_earlier=False, file=written.data, source=source, is_plain=True
+            pixels, registration, has_earlier=False, file=written.data, source=source, shown=shown
         )
         marked = self._sign(definition, encoding.format, written.data, parent=None)
         return MarkedFile.of(marked, written.notes, pixels, registration)

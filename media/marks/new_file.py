@@ -15,7 +15,7 @@ from PIL import Image
 
 from ..errors import MarkError
 from ..files.formats import JPEG, PNG, WEBP, Format
-from ..pixels.image import Pixels, decode_image
+from ..pixels.frames import open_checked
 from ..pixels.limits import check_size
 from ..reencoding.edits import encoded
 from ..reencoding.png import encode_png
@@ -57,7 +57,10 @@ class Encoding:
             return encode_png(image, icc_profile=profile)
         if self.format is JPEG and image.mode == "RGBA":
             raise MarkError("a JPEG cannot hold the image's transparency", hint="choose png or webp")
-        return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
+        try:
+            return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
+        except (OSError, ValueError) as error:  # such as a side that is too long for the format
+            raise MarkError(f"the image cannot be written as {self.format.name}", got=str(error)) from error
 
 
 def plain_image(given: object) -> Image.Image:
@@ -116,28 +119,24 @@ def _image_of_array(given: object) -> Image.Image:
     return Image.fromarray(samples)
 
 
-def write_new_file(image: Image.Image, encoding: Encoding, code: bytes | None) -> tuple[Written, Pixels]:
-    """Return the file of an RGB image, and its pixels. The watermark `code` was read back from them.
+def write_new_file(image: Image.Image, encoding: Encoding, code: bytes | None) -> tuple[Written, Image.Image]:
+    """Return the file of an RGB image, and what that file displays. The watermark `code` was read back from it.
 
     Raises:
         MarkError: the image cannot carry a watermark, or has one.
     """
-    pixels = Pixels(
-        width=image.width, height=image.height, rgb=image.tobytes(), media_type=encoding.format.media_type
-    )
     if code is not None:
-        pixels, info = embed_unchecked(pixels, code), image.info
-        image = Image.frombytes("RGB", image.size, pixels.rgb)
+        image, info = embed_unchecked(image, code), image.info
         image.info = info
     higher = [quality for quality in RAISED_QUALITIES if quality > (encoding.quality or QUALITIES[-1])]
     notes: tuple[str, ...] = ()
     while True:
         data = encoding.encode(image)
-        stored = pixels if encoding.format is PNG else decode_image(data)
+        shown = image if encoding.format is PNG else open_checked(data)
         try:
             if code is not None:
-                check_readable(stored, code)
-            return Written(data=data, notes=notes), stored
+                check_readable(shown.convert("L"), code)
+            return Written(data=data, notes=notes), shown
         except MarkError:
             if not higher:
                 raise

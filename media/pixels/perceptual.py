@@ -108,18 +108,23 @@ def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
     height, width = images.shape[1:3]
     if height == width == GRID:  # every sample is a cell
         return (_luma(images) * np.uint32(CELL_SCALE) // np.uint32(LUMA_SCALE)).astype(np.int32)
-    down, across = _averaging(height), _averaging(width).T
-    rows = max(1, PIXELS_AT_ONCE // (len(images) * width))
-    sums = np.zeros((len(images), GRID, GRID))
-    for top in range(0, height, rows):
-        sums += down[:, top : top + rows] @ (_luma(images[:, top : top + rows]).astype(np.float64) @ across)
+    across = _averaging(width).T
+    if height % GRID == 0:  # no row lies in two cells, so rows are added up before their luma is taken
+        bands = images.reshape(len(images), GRID, -1, width, 3).sum(axis=2, dtype=np.uint32)
+        sums = GRID * (_luma(bands).astype(np.float64) @ across)
+    else:
+        down, rows = _averaging(height), max(1, PIXELS_AT_ONCE // (len(images) * width))
+        sums = np.zeros((len(images), GRID, GRID))
+        for top in range(0, height, rows):
+            luma = _luma(images[:, top : top + rows]).astype(np.float64)
+            sums += down[:, top : top + rows] @ (luma @ across)
     cells: NDArray[np.int32] = (sums.astype(np.int64) * CELL_SCALE // (LUMA_SCALE * width * height)).astype(
         np.int32
     )
     return cells
 
 
-def _luma(images: NDArray[np.uint8]) -> NDArray[np.uint32]:
+def _luma(images: NDArray[np.uint8 | np.uint32]) -> NDArray[np.uint32]:
     import numpy as np
 
     luma = np.zeros(images.shape[:3], dtype=np.uint32)

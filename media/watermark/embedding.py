@@ -9,6 +9,7 @@ from __future__ import annotations
 import io
 import math
 from dataclasses import dataclass
+from itertools import takewhile
 from typing import Final
 
 import numpy as np
@@ -17,11 +18,11 @@ from PIL import Image, ImageChops
 
 from ..errors import MarkError
 from ..pixels.image import Pixels
-from ..pixels.samples import STRIP_PIXELS
+from ..pixels.scaling import strips_of
 from .code_word import encode, nearest_words, word_of
 from .detail import FLAT, Light, fold, grey_of, level, working_copy
 from .flatness import flatness_of
-from .reading import pilots_agree, read_upright, read_whole, usual_sizes
+from .reading import pilots_agree, read_upright, usual_sizes
 from .waves import (
     SMALL_SIDE,
     SMALL_TILE,
@@ -67,7 +68,7 @@ TRIAL_ERRORS: Final = 0.25
 """Share of wrong signs there; the code corrects about 0.3."""
 
 FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
-"""Steps by which the watermark is weakened in flat regions, for as long as all `FLAT_TRIALS` pass. The first step removes
+"""Steps by which the watermark is weakened in flat regions, down to the last one that passes all `FLAT_TRIALS`. The first step removes
 only the extra strength next to lines and edges."""
 FLAT_TRIALS: Final = (
     _Trial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
@@ -96,29 +97,30 @@ def embed(pixels: Pixels, code: bytes) -> Pixels:
     Raises:
         MarkError: it is too small or too long, has a watermark, or its texture is so dense that none can be read.
     """
-    marked = embed_unchecked(pixels, code)
-    check_readable(marked, code)
+    marked = _add(pixels, _choose_mark(grey_of(pixels), code))
+    check_readable(grey_of(marked), code)
     return marked
 
 
-def embed_unchecked(pixels: Pixels, code: bytes) -> Pixels:
-    """Return the same without reading it back, for callers that read it from the finished file."""
-    check_size(pixels.width, pixels.height)
-    grey = grey_of(pixels)
+def embed_unchecked(image: Image.Image, code: bytes) -> Image.Image:
+    """Return the same pixels for an RGB image of Pillow's, for callers that read the watermark from the finished file."""
+    return _with_change(image, _change(_choose_mark(image.convert("L"), code), image.size))
+
+
+def _choose_mark(grey: Image.Image, code: bytes) -> Light:
+    check_size(*grey.size)
     canvas = _Canvas.of(grey, code)
     strengths = (SMALL_STRENGTH,) if canvas.tile == SMALL_TILE else STRENGTHS
     for ratio, loss in strengths:
         mark = canvas.mark(ratio, loss)
         if (ratio, loss) == strengths[-1] or canvas.errors(mark) <= TRIAL_ERRORS:
             break
-    mark = _weakened(grey, canvas, ratio, loss, mark)
-    del grey  # a large image needs the memory
-    return _add(pixels, mark)
+    return _weakened(grey, canvas, ratio, loss, mark)
 
 
-def check_readable(marked: Pixels, code: bytes) -> None:
-    """Raise MarkError unless the watermark of an image says these 8 bytes."""
-    found = read_whole(marked)
+def check_readable(grey: Image.Image, code: bytes) -> None:
+    """Raise MarkError unless the watermark in the luma of an image says these 8 bytes."""
+    found = read_upright(level(working_copy(grey))[0])
     if found is None or found.code != code:
         raise MarkError(
             "a picture that cannot carry a watermark",
@@ -146,12 +148,12 @@ def _weakened(grey: Image.Image, canvas: _Canvas, ratio: float, loss: float, mar
         size = (round(grey.width * scale), round(grey.height * scale))
         grey = grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5)
     flatness = flatness_of(canvas.light)
-    for share in FLAT_SHARES:
-        weaker = canvas.mark(ratio, loss, flatness, share)
-        marked = ImageChops.add(grey, _change(weaker, grey.size), 1, -128)
-        if not all(canvas.outlasts(marked, trial) for trial in FLAT_TRIALS):
-            break
-        mark = weaker
+    weaker = (canvas.mark(ratio, loss, flatness, share) for share in FLAT_SHARES)
+    hopeful = list(takewhile(lambda item: canvas.may_outlast(item, FLAT_TRIALS[0]), weaker))
+    for candidate in reversed(hopeful):  # the weakest first, because trials take most of the time
+        marked = ImageChops.add(grey, _change(candidate, grey.size), 1, -128)
+        if all(canvas.outlasts(marked, trial) for trial in FLAT_TRIALS):
+            return candidate
     return mark
 
 
@@ -223,10 +225,17 @@ class _Canvas:
         carriers = fold(self._detail_of_copy(picture, TRIAL_QUALITY), self.tile)
         return self._wrong_signs(carriers)
 
+    def may_outlast(self, mark: Light, trial: _Trial) -> bool:
+        """Tell whether a mark passes a trial in the working copy, before any JPEG harms it. For most images it does not."""
+        carriers = _carriers(level(self.light + mark)[0], self.tile, trial.margin)
+        return self._passes(carriers, trial)
+
     def outlasts(self, marked: Image.Image, trial: _Trial) -> bool:
         """Tell whether the watermark in a grey image passes a trial."""
         detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
-        carriers = _carriers(detail, self.tile, trial.margin)
+        return self._passes(_carriers(detail, self.tile, trial.margin), trial)
+
+    def _passes(self, carriers: Carriers, trial: _Trial) -> bool:
         return (
             self._wrong_signs(carriers) <= trial.errors
             and pilots_agree(carriers) >= trial.agreement
@@ -237,7 +246,7 @@ class _Canvas:
         file = io.BytesIO()
         image.save(file, "JPEG", quality=quality)
         height, width = self.light.shape
-        copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC)
+        copy = Image.open(file).resize((width, height), Image.Resampling.BICUBIC, reducing_gap=1.5)
         return level(np.asarray(copy, np.float32))[0]
 
     def _wrong_signs(self, carriers: Carriers) -> float:
@@ -277,14 +286,14 @@ def _change(mark: Light, size: tuple[int, int]) -> Image.Image:
 def _add(pixels: Pixels, mark: Light) -> Pixels:
     """Return a picture with the mark, which is resized to it, in its light; colours stay."""
     change = _change(mark, (pixels.width, pixels.height))
-    samples = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
-    marked, rows = io.BytesIO(), max(1, STRIP_PIXELS // pixels.width)
-    for top in range(0, pixels.height, rows):
-        strip = samples[top : top + rows].astype(np.int16)
-        step = np.asarray(change.crop((0, top, pixels.width, top + len(strip)))) - np.int16(128)
-        for channel in range(3):  # several times as fast as broadcasting over an axis of three
-            strip[..., channel] += step
-        marked.write(strip.clip(0, 255).astype(np.uint8).data)
+    marked, top = io.BytesIO(), 0
+    for strip in strips_of(pixels):
+        marked.write(_with_change(strip, change.crop((0, top, strip.width, top + strip.height))).tobytes())
+        top += strip.height
     return Pixels(
         width=pixels.width, height=pixels.height, rgb=marked.getvalue(), media_type=pixels.media_type
     )
+
+
+def _with_change(image: Image.Image, change: Image.Image) -> Image.Image:
+    return ImageChops.add(image, Image.merge("RGB", (change,) * 3), 1, -128)

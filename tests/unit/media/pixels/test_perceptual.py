@@ -72,7 +72,7 @@ def reference(samples: np.ndarray) -> bytes:
     return int(bits, 2).to_bytes(32, "big")
 
 
-@pytest.mark.parametrize("shape", [(32, 32), (64, 64), (7, 5), (33, 20)])
+@pytest.mark.parametrize("shape", [(32, 32), (64, 64), (7, 5), (33, 20), (96, 45)])
 def test_equals_the_definition_in_integers(shape: tuple[int, int]) -> None:
     samples = np.random.default_rng(shape[0]).integers(0, 256, (*shape, 3), dtype=np.uint8)
     assert perceptual_hash(pixels(samples)) == reference(samples)
