@@ -186,6 +186,7 @@ class MarkingClients:
             data_dir=self._config.data_dir,
             token=sender.token,
             network=self._network_id.hex(),
+            keep_references=True,
         )
         stack = AsyncExitStack()
         try:

@@ -82,6 +82,7 @@ class AsyncMarkingClient:
         data_dir: Path | str | None = None,
         token: str | None = None,
         network: Path | str | None = None,
+        keep_references: bool = False,
         backlog_max: int = BACKLOG_MAX,
         backlog_bytes_max: int = BACKLOG_BYTES_MAX,
         confirmations: int = MARGIN_BLOCKS,
@@ -98,6 +99,8 @@ class AsyncMarkingClient:
             data_dir: where registrations wait, on a local disk that outlasts the process; else FACECHAIN_DATA_DIR.
             token: the node's; else FACECHAIN_API_TOKEN, else that of the data directory.
             network: its genesis file or its id in hex; else that of the data directory, else the node's.
+            keep_references: send the node a small copy of each unpublished image, with which it confirms matches. It
+                never shows the copy, but its operator can read it.
             backlog_max: images in the outbox at which `mark` raises `BacklogFullError`.
             backlog_bytes_max: the same for the published files and references that wait for their upload.
             confirmations: blocks that must confirm an image before it leaves the outbox.
@@ -123,6 +126,7 @@ class AsyncMarkingClient:
         self._data_dir = DataDir(root=Path(folder).expanduser().absolute())
         self._token = token
         self._network = network
+        self._keep_references = keep_references
         self._limits = Limits(images=backlog_max, file_bytes=backlog_bytes_max)
         self._confirmations = confirmations
         self._stack = AsyncExitStack()
@@ -242,16 +246,20 @@ class AsyncMarkingClient:
         self, queue: ImageQueue, marked: MarkedFile, kind: Kind, seed: bytes, number: int
     ) -> MarkedImage:
         from ....consensus.records import NO_CLUSTER, Record
-        from ....media.pixels.image import file_hash, pixel_hash
+        from ....media.matching.reference import make_reference
+        from ....media.pixels.image import file_hash
 
         pixels = marked.pixels
         record = Record(
-            pixel_hash=pixel_hash(pixels),
+            pixel_hash=marked.pixel_hash,
             file_hash=file_hash(marked.data),
             generator_index=number,
             cluster=NO_CLUSTER,
         )
-        file = marked.data if kind.publication is Publication.PUBLISHED else None
+        if kind.publication is Publication.PUBLISHED:
+            file: bytes | None = marked.data
+        else:
+            file = make_reference(pixels) if self._keep_references else None
         size = (pixels.width, pixels.height)
         entry = Entry(kind=kind, seed=seed, record=record, look=marked.look, size=size, file=file)
         queue.add(entry, self._limits, now_ms=now_ms())

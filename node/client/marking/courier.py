@@ -204,7 +204,10 @@ class Courier:
         while files := await in_thread(self._queue.files_of, batch, after=after, size_bytes=size_bytes):
             after, contents = files[-1][0], {digest: content for _, digest, content in files}
             try:
-                await self._api.put_object(*contents.popitem())
+                if is_published:
+                    await self._api.put_object(*contents.popitem())
+                else:
+                    await self._api.put_references(self._author.key, contents)
             except (RefusedError, NotFoundError) as error:
                 refusal = error
             else:

@@ -5,6 +5,7 @@ import base64
 import io
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -30,6 +31,8 @@ from facechain.node.client import (
     UsageError,
 )
 from facechain.node.client.marking.queue import keys_with_backlog
+from facechain.node.pictures.folders import ImageFolders
+from facechain.node.pictures.references import References
 from support.api_thread import ApiThread
 from support.chain import STRANGER, SUBMITTER, make_genesis
 from support.marking import chain, signer_files
@@ -176,6 +179,20 @@ def test_only_a_published_file_leaves_and_only_a_private_image_has_no_perceptual
     ]
     found = ask(node, lambda api: api.get(f"/v1/watermarks/{private.watermark.hex()}"))
     assert [claim["file_hash"] for claim in found["claims"]] == [private.handle]
+
+
+@pytest.mark.parametrize("keeps", [False, True])
+def test_references_go_to_the_node_only_when_asked_for(connect, tmp_path, keeps):
+    references = References(tmp_path / "references", quota_bytes=2**20)
+    folders = replace(ImageFolders.at(tmp_path / "objects", fetched_bytes=0), references=references)
+    genesis = make_genesis(heartbeat_ms=0, time_ms=PAST_MS)
+    with (
+        ApiThread(genesis, objects=tmp_path / "objects", images=folders) as node,
+        connect(node, keep_references=keeps) as client,
+    ):
+        marked = mark_tiny(client) + mark_tiny(client, perceptual_hash=False)
+        client.flush()
+    assert set(references.digests()) == {item.file_hash for item in marked if keeps}
 
 
 def test_threads_and_clients_share_one_batch_for_each_model_and_size(node, connect):
