@@ -7,7 +7,7 @@
 #   MODULES=…    what make mutate changes (default: the rules, the work, the trees and the fork choice)
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
-#   KILLS=…      how often make check-store kills; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
+#   KILLS=…      how often make check-store and check-service kill; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
 #   BENCH=…      what make bench measures: pow, submit, produce, audit, sync, propagation, growth, footprint, paper or any
 #                other tests/bench/bench_….py; ARGS=… are its arguments
 #   IMAGES=…     faces of make check-marks
@@ -20,7 +20,7 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 MAKEFLAGS += --no-print-directory --no-builtin-rules
 .DEFAULT_GOAL := help
-.PHONY: help demo docs test test-lowest simulate lint constraints bench check-store check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
+.PHONY: help demo docs test test-lowest simulate lint constraints bench check-store check-service check-io check-net check-hostile check-evidence check-marks check-ui coverage mutate fuzz clean
 
 VENV := .venv
 BIN := $(VENV)/bin
@@ -33,6 +33,9 @@ FAULTS ?= 6
 SEED ?= 1
 MODULES ?= $(addprefix consensus/,validation.py work.py base/merkle.py chain.py)
 BENCHES = $(if $(BENCH),$(BENCH:%=tests/bench/bench_%.py),$(sort $(wildcard tests/bench/bench_*.py)))
+# Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
+install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
+  || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
@@ -89,10 +92,14 @@ constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGE
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml
 
 bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=pow|submit|produce|audit|sync|propagation|growth|footprint alone
+	@$(if $(filter %/bench_mark.py,$(BENCHES)),$(install_watermark_peer))
 	@for bench in $(BENCHES); do echo "== $$bench" >&2; PYTHONPATH=tests $(BIN)/python "$$bench" $(if $(BENCH),$(ARGS)); done
 
 check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and check what is left
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_store.py --kills $(KILLS) --seed $(SEED)
+
+check-service: $(VENV)/.dev ## kill the workers of a generator service and their node KILLS times: each image is registered once
+	@PYTHONPATH=tests $(BIN)/python tests/fault/check_service.py --kills $(KILLS) --seed $(SEED)
 
 check-io: $(VENV)/.dev ## let system calls on a store fail and flip its bits (needs strace)
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_io.py --per-call $(FAULTS) --seed $(SEED)
