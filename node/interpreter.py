@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import gc
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 SWITCH_SECONDS: Final = 0.0002
@@ -24,3 +26,15 @@ def settle_interpreter() -> None:
     """Set both for the whole process."""
     sys.setswitchinterval(SWITCH_SECONDS)
     gc.set_threshold(*GC_THRESHOLDS)
+
+
+@contextmanager
+def settled_interpreter() -> Iterator[None]:
+    """Set both until the context ends, for a command that another program may call in its own process."""
+    seconds, thresholds = sys.getswitchinterval(), gc.get_threshold()
+    settle_interpreter()
+    try:
+        yield
+    finally:
+        sys.setswitchinterval(seconds)
+        gc.set_threshold(*thresholds)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ...node.interpreter import settle_interpreter
+from ...node.interpreter import settled_interpreter
 from ..common.keyring import ledger_key_info
 from ..common.marking import mark_signer_options, open_marker
 from ..common.options import (
@@ -186,6 +186,7 @@ class _Cluster:
 @gathered("cluster", _Cluster, "engine", "workers", "ray_address")
 @gathered("reference", _Reference, "faces", "false_match_rate", "holdout_share")
 @target_options
+@settled_interpreter()  # torch and scikit-learn bring many objects, and two threads work side by side
 def produce(
     *,
     asked: _Batch,
@@ -209,7 +210,6 @@ def produce(
 
     Writes a batch folder that `facechain submit --batch` also takes, so a node that is down loses nothing.
     """
-    settle_interpreter()  # before torch is imported
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch
     from ...gan.device import open_device

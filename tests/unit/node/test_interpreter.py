@@ -1,5 +1,6 @@
 """A node's process has the interpreter's settings that it needs."""
 
+import gc
 import json
 import subprocess
 import sys
@@ -7,7 +8,7 @@ import sys
 import pytest
 
 from facechain.cli.testnet.process import clean_environment
-from facechain.node.interpreter import GC_THRESHOLDS, SWITCH_SECONDS
+from facechain.node.interpreter import GC_THRESHOLDS, SWITCH_SECONDS, settled_interpreter
 
 TELL = """
 import gc, json, sys
@@ -34,3 +35,11 @@ def test_threads_change_over_quickly_and_cycles_are_looked_for_seldom() -> None:
     assert after == [pytest.approx(SWITCH_SECONDS), list(GC_THRESHOLDS)]
     assert after[0] < before[0] / 10
     assert after[1][0] > 10 * before[1][0]
+
+
+def test_settings_for_a_while_are_taken_back() -> None:
+    before = gc.get_threshold()
+    with settled_interpreter():
+        assert gc.get_threshold() == GC_THRESHOLDS
+    assert gc.get_threshold() == before != GC_THRESHOLDS
+    assert sys.getswitchinterval() > SWITCH_SECONDS
