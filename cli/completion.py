@@ -19,7 +19,7 @@ from .errors import UsageError
 @click.argument("shell", type=click.Choice(("bash", "zsh", "fish")))
 @click.pass_context
 def completion(context: click.Context, *, shell: str) -> None:
-    """Print what makes a shell complete this command."""
+    """Print a shell completion script."""
     made = get_completion_class(shell)
     root = context.find_root()
     if made is None:

@@ -30,22 +30,111 @@ class Entry:
     summary: str
 
 
-_NETWORK: Final = "Network"
-_PROOF: Final = "Registration and audit"
-_MARKS: Final = "Marks in pictures (needs the extra 'c2pa')"
+_NETWORK: Final = "Run a network"
+_PROOF: Final = "Check and register images"
+_MARKS: Final = "Marks in image files (signing needs the extra 'c2pa')"
 _PHOTOGRAPHS: Final = "Photographs of real people"
 _RIGHTS: Final = "Keys and roles"
-_PRODUCER: Final = "Producer (needs the extra 'producer')"
-_TRIAL: Final = "Try it on this machine"
+_PRODUCER: Final = "Make synthetic faces (needs the extra 'producer')"
+_TRIAL: Final = "Get started"
 
 COMMANDS: Final = {
-    "node": Entry(section=_NETWORK, target="cli.operate.node:node", summary="Run a peer of the network."),
+    "demo": Entry(
+        section=_TRIAL,
+        target="cli.demo.commands:demo",
+        summary="Run a network, register synthetic faces and audit them, in one go.",
+    ),
+    "testnet": Entry(
+        section=_TRIAL,
+        target="cli.testnet.commands:testnet",
+        summary="Run a test network of several nodes on this machine.",
+    ),
+    "completion": Entry(
+        section=_TRIAL,
+        target="cli.completion:completion",
+        summary="Print a shell completion script.",
+    ),
+    "detect": Entry(
+        section=_PROOF,
+        target="cli.registry.detect:detect",
+        summary="Check whether an image is marked or registered as AI-generated.",
+    ),
+    "audit": Entry(
+        section=_PROOF,
+        target="cli.registry.audit:audit",
+        summary="Find out who registered an image, when, and from which model.",
+    ),
+    "verify": Entry(
+        section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file offline."
+    ),
+    "submit": Entry(
+        section=_PROOF,
+        target="cli.registry.submit:submit",
+        summary="Register a batch of images on the chain.",
+    ),
+    "retract": Entry(
+        section=_PROOF,
+        target="cli.registry.retract:retract",
+        summary="Withdraw the registration of an image, a batch or a stage.",
+    ),
+    "erase": Entry(
+        section=_PROOF,
+        target="cli.registry.erase:erase",
+        summary="Delete the files of registered images from all nodes.",
+    ),
+    "outbox": Entry(
+        section=_PROOF,
+        target="cli.registry.submitted:outbox",
+        summary="List and drop the batches that you submitted.",
+    ),
+    "attest": Entry(
+        section=_PROOF,
+        target="cli.registry.attest:attest",
+        summary="Generate an image again, and confirm the match on the chain.",
+    ),
+    "headers": Entry(
+        section=_PROOF,
+        target="cli.registry.headers:headers",
+        summary="Download block headers to verify proofs offline.",
+    ),
+    "mark": Entry(
+        section=_MARKS,
+        target="cli.marks.mark:mark",
+        summary="Mark images as AI-generated, with Content Credentials.",
+    ),
+    "read": Entry(
+        section=_MARKS,
+        target="cli.marks.read:read",
+        summary="Show the marks in an image file, without asking a node.",
+    ),
+    "certificate": Entry(
+        section=_MARKS,
+        target="cli.marks.certificate:certificate",
+        summary="Create and check certificates for Content Credentials.",
+    ),
+    "compliance": Entry(
+        section=_MARKS,
+        target="cli.marks.compliance:compliance",
+        summary="Check a batch against the EU's Code of Practice on marking.",
+    ),
+    "anonymize": Entry(
+        section=_PHOTOGRAPHS,
+        target="cli.photographs.anonymize:anonymize",
+        summary="Replace the faces in photographs with synthetic ones.",
+    ),
+    "node": Entry(
+        section=_NETWORK, target="cli.operate.node:node", summary="Start, inspect and stop a node."
+    ),
     "peers": Entry(
         section=_NETWORK,
         target="cli.operate.peers:peers",
-        summary="See, name, remove and ban the peers of a running node.",
+        summary="List, add, remove and ban the peers of a running node.",
     ),
-    "network": Entry(section=_NETWORK, target="cli.operate.network:network", summary="Found a network."),
+    "network": Entry(
+        section=_NETWORK,
+        target="cli.operate.network:network",
+        summary="Create a network, or upgrade its protocol.",
+    ),
     "db": Entry(
         section=_NETWORK,
         target="cli.operate.db:db",
@@ -54,84 +143,20 @@ COMMANDS: Final = {
     "doctor": Entry(
         section=_NETWORK,
         target="cli.operate.doctor:doctor",
-        summary="Look for what is wrong with a node, and say what to do.",
+        summary="Find problems with a node, and say how to fix them.",
     ),
     "mine": Entry(
         section=_NETWORK, target="cli.operate.mine:mine", summary="Measure how fast this machine mines."
     ),
-    "submit": Entry(
-        section=_PROOF, target="cli.registry.submit:submit", summary="Sign and submit a batch of images."
-    ),
-    "outbox": Entry(
-        section=_PROOF,
-        target="cli.registry.submitted:outbox",
-        summary="See and drop the batches that were submitted from here.",
-    ),
-    "audit": Entry(
-        section=_PROOF, target="cli.registry.audit:audit", summary="Trace an image or a hash to its origin."
-    ),
-    "detect": Entry(
-        section=_PROOF,
-        target="cli.registry.detect:detect",
-        summary="Tell whether images are marked or registered as AI-generated.",
-    ),
-    "verify": Entry(
-        section=_PROOF, target="cli.registry.verify:verify", summary="Check a proof file without a node."
-    ),
-    "attest": Entry(
-        section=_PROOF,
-        target="cli.registry.attest:attest",
-        summary="Say on the chain that an image was reproduced.",
-    ),
-    "retract": Entry(
-        section=_PROOF,
-        target="cli.registry.retract:retract",
-        summary="Withdraw a batch, one image of it, or a stage.",
-    ),
-    "erase": Entry(
-        section=_PROOF,
-        target="cli.registry.erase:erase",
-        summary="Delete the files of an image or a batch on all nodes.",
-    ),
-    "headers": Entry(
-        section=_PROOF,
-        target="cli.registry.headers:headers",
-        summary="Keep a chain of headers without a node.",
-    ),
-    "mark": Entry(
-        section=_MARKS,
-        target="cli.marks.mark:mark",
-        summary="Write copies of pictures with a signed mark that they are synthetic.",
-    ),
-    "read": Entry(
-        section=_MARKS,
-        target="cli.marks.read:read",
-        summary="Tell what the marks in a picture say, whoever set them.",
-    ),
-    "certificate": Entry(
-        section=_MARKS,
-        target="cli.marks.certificate:certificate",
-        summary="Make and check certificates that sign marks.",
-    ),
-    "compliance": Entry(
-        section=_MARKS,
-        target="cli.marks.compliance:compliance",
-        summary="Tell which measures of the EU's Code of Practice hold for a batch.",
-    ),
-    "anonymize": Entry(
-        section=_PHOTOGRAPHS,
-        target="cli.photographs.anonymize:anonymize",
-        summary="Replace the faces in photographs with synthetic ones.",
-    ),
-    "key": Entry(section=_RIGHTS, target="cli.rights.key:key", summary="Make and keep signing keys."),
+    "key": Entry(section=_RIGHTS, target="cli.rights.key:key", summary="Create and manage signing keys."),
     "role": Entry(section=_RIGHTS, target="cli.rights.role:role", summary="Grant and revoke roles."),
     "view": Entry(
-        section=_RIGHTS, target="cli.rights.view:view", summary="Let viewers open private batches."
+        section=_RIGHTS, target="cli.rights.view:view", summary="Share encrypted batches with viewers."
     ),
     "checkpoint": Entry(
         section=_RIGHTS,
         target="cli.rights.checkpoint:checkpoint",
-        summary="Declare a block final as a witness.",
+        summary="Sign checkpoints, which make blocks final.",
     ),
     "train": Entry(
         section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
@@ -139,10 +164,12 @@ COMMANDS: Final = {
     "evaluate": Entry(
         section=_PRODUCER,
         target="cli.production.evaluate:evaluate",
-        summary="Measure a generator against people it never saw.",
+        summary="Measure the quality of a generator against held-out people.",
     ),
     "generate": Entry(
-        section=_PRODUCER, target="cli.production.generate:generate", summary="Render synthetic faces."
+        section=_PRODUCER,
+        target="cli.production.generate:generate",
+        summary="Generate synthetic faces as PNG files.",
     ),
     "cluster": Entry(
         section=_PRODUCER,
@@ -152,42 +179,27 @@ COMMANDS: Final = {
     "produce": Entry(
         section=_PRODUCER,
         target="cli.production.produce:produce",
-        summary="Generate, filter, cluster, store and submit in one go.",
+        summary="Generate, filter, cluster and register a batch of faces.",
     ),
     "privacy-report": Entry(
         section=_PRODUCER,
         target="cli.production.privacy_report:privacy_report",
-        summary="Attack a trained generator and report what it gives away about its training faces.",
+        summary="Test what a generator reveals about its training faces.",
     ),
     "expression": Entry(
         section=_PRODUCER,
         target="cli.production.expression:expression",
-        summary="Tell the facial expressions of faces, with their confidence.",
+        summary="Recognise facial expressions.",
     ),
     "ablation": Entry(
         section=_PRODUCER,
         target="cli.production.ablation:ablation",
-        summary="Rerun the paper's ablation on a small budget and tabulate it.",
+        summary="Repeat the paper's ablation study on a small budget.",
     ),
     "report": Entry(
         section=_PRODUCER,
         target="cli.production.report:report",
-        summary="Write a page with the paper's tables and figures as this run has them.",
-    ),
-    "testnet": Entry(
-        section=_TRIAL,
-        target="cli.testnet.commands:testnet",
-        summary="Run a network of several nodes on this machine.",
-    ),
-    "demo": Entry(
-        section=_TRIAL,
-        target="cli.demo.commands:demo",
-        summary="Show a network, a producer and an audit end to end.",
-    ),
-    "completion": Entry(
-        section=_TRIAL,
-        target="cli.completion:completion",
-        summary="Print what makes a shell complete this command.",
+        summary="Write a page with the paper's tables and figures for a run.",
     ),
 }
 """Every command by name, in the order of the help page; targets are relative to the package `facechain`."""
@@ -257,6 +269,7 @@ def print_version(context: click.Context, _option: click.Parameter, asked: bool)
     context_settings={
         "help_option_names": ["-h", "--help"],
         "show_default": True,
+        "max_content_width": 100,
         "auto_envvar_prefix": "FACECHAIN",
     },
 )
@@ -270,11 +283,21 @@ def print_version(context: click.Context, _option: click.Parameter, asked: bool)
 )
 @click.option("--debug", is_flag=True, show_envvar=True, help="Show the traceback of an error.")
 def facechain(debug: bool) -> None:  # noqa: FBT001 - click passes options by keyword
-    """Keep and check the proof that a face is synthetic, unaltered and of known origin.
+    """Register synthetic images on a shared ledger, check their origin, and anonymise photographs.
 
-    Every option can be given as an environment variable: FACECHAIN_, the command and the option in capitals,
-    as in FACECHAIN_NODE_START_PEERS.
-    """
+    \b
+    New here? `facechain demo` shows a network at work in half a minute.
+    `facechain COMMAND -h` explains each command, with examples.
+
+    \b
+    To check an image, use:
+      detect  to learn whether it is AI-generated (start here)
+      audit   to learn who registered it, and to save a proof file
+      verify  to check such a proof file, without a node
+      read    to see only the marks in the file itself, without a node
+
+    Every option can also be an environment variable, as in FACECHAIN_NODE_START_PEERS.
+    """  # noqa: D301 - click reads the backspace character as "do not wrap"
 
 
 def run(arguments: Sequence[str] | None = None) -> int:

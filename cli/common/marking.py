@@ -46,12 +46,13 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
         click.option(
             "--time-stamp",
             metavar="URL",
-            help="RFC 3161 authority that stamps the time of each mark.  [default: none is asked]",
+            help="URL of an RFC 3161 authority that time-stamps each manifest.  [default: no time stamp]",
         ),
         click.option(
             "--sign-command",
             metavar="COMMAND",
-            help="Signs marks instead of a key file: gets bytes on its standard input and writes their signature.",
+            help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
+            "signature.",
         ),
         click.option("--certificate-key", type=_FILE, help="Private key of the certificate, in PEM."),
         click.option(

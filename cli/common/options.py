@@ -62,7 +62,8 @@ def data_dir_option(command: Command) -> Command:
         envvar="FACECHAIN_DATA_DIR",
         callback=_layout,
         show_envvar=True,
-        help="Folder of keys and node.  [default: the platform's folder for user data]",
+        help="Data directory, which holds your keys and the node's files.  [default: the platform's folder for "
+        "user data]",
     )(command)
 
 
@@ -73,7 +74,7 @@ def passphrase_file_option(command: Command) -> Command:
         type=click.Path(path_type=Path, exists=True, dir_okay=False),
         envvar="FACECHAIN_PASSPHRASE_FILE",
         show_envvar=True,
-        help="File with the key's passphrase; otherwise FACECHAIN_PASSPHRASE, otherwise a prompt.",
+        help="File with the key's passphrase. Without it, FACECHAIN_PASSPHRASE is used, or you are asked.",
     )(command)
 
 
@@ -85,7 +86,7 @@ def key_option(command: Command) -> Command:
         metavar="NAME",
         envvar="FACECHAIN_KEY",
         show_envvar=True,
-        help="Ledger key that signs: a name in the data directory, or the path of a key file.",
+        help="Key to sign with: its name, or the path of a key file.",
     )(command)
 
 
@@ -97,7 +98,7 @@ def api_option(command: Command) -> Command:
         metavar="URL",
         envvar="FACECHAIN_API",
         show_envvar=True,
-        help="HTTP API of a node.",
+        help="URL of the node to ask.",
     )(command)
 
 
@@ -108,14 +109,14 @@ def wait_options(command: Command) -> Command:
         type=click.FloatRange(min=0, min_open=True),
         default=DEFAULT_WAIT_SECONDS,
         metavar="SECONDS",
-        help="How long --wait waits.",
+        help="Give up --wait after this long.",
     )(command)
     return click.option(
         "--wait",
         type=click.IntRange(min=0),
         default=0,
         metavar="N",
-        help="Return once N blocks confirm it; 0 returns once the node has queued it.",
+        help="Wait for N confirmations. With 0, return as soon as the node has accepted it.",
     )(with_timeout)
 
 
@@ -124,7 +125,8 @@ def trust_network_option(command: Command) -> Command:
     return click.option(
         "--trust-network",
         metavar="ID|FILE",
-        help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
+        help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
+        "directory]",
     )(command)
 
 

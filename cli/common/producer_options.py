@@ -23,15 +23,19 @@ resnet_weights_option = click.option(
     "--resnet-weights",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     default=None,
-    help="Where ResNet-18 is needed: model.safetensors of timm/resnet18.a1_in1k. [default: downloaded from huggingface.co]",
+    help="A copy of model.safetensors of timm/resnet18.a1_in1k, for when ResNet-18 is needed. [default: "
+    "downloaded from huggingface.co]",
 )
 device_option = click.option(
-    "--device", type=click.Choice(DEVICES), default="auto", help="Where to compute; auto takes a GPU."
+    "--device",
+    type=click.Choice(DEVICES),
+    default="auto",
+    help="Device to compute on. With auto, a GPU is used if there is one.",
 )
 seed_option = click.option(
     "--seed",
     default=None,
-    help="Batch seed: 64 hex digits, or any text that is hashed. [default: drawn at random and printed]",
+    help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random and printed]",
 )
 checkpoint_option = click.option(
     "--checkpoint",
@@ -40,7 +44,10 @@ checkpoint_option = click.option(
     help="Generator file or run folder. [default: the embedded generator]",
 )
 micro_batch_option = click.option(
-    "--micro-batch", type=click.IntRange(1), default=64, help="Images per generator call; goes on chain."
+    "--micro-batch",
+    type=click.IntRange(1),
+    default=64,
+    help="Images per call of the generator. It affects rounding, so it is recorded on the chain.",
 )
 
 
@@ -54,19 +61,19 @@ def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
                 "--clusters",
                 type=click.IntRange(0),
                 default=125,
-                help="Number of clusters; 0 takes the least that explains nearly as much as more of them would.",
+                help="Number of clusters. With 0, the number is chosen from the data.",
             ),
             click.option(
                 "--k-min-cluster-size",
                 type=click.IntRange(1),
                 default=1,
-                help="Least size of a cluster. This is no k-anonymity.",
+                help="Minimum number of images in a cluster. This does not give k-anonymity.",
             ),
             click.option(
                 "--small-clusters",
                 type=click.Choice(("merge", "withhold")),
                 default="merge",
-                help="Smaller ones join their nearest, or their images are not released.",
+                help="Whether a cluster that is too small is merged with the nearest one, or its images are withheld.",
             ),
             click.option(
                 "--cluster-backend",

@@ -47,13 +47,13 @@ def rendering_options(command: Callable[..., object]) -> Callable[..., object]:
         click.option(
             "--seed",
             default=None,
-            help="Batch seed, which a private batch hides.  [default: the published one]",
+            help="Seed of the batch. You need it for a private batch.  [default: the published one]",
         ),
         click.option(
             "--checkpoint",
             type=click.Path(path_type=Path, exists=True),
             default=None,
-            help="Model that rendered the image: file or run folder.  [default: the embedded generator]",
+            help="The generator that made the image: its file or run folder.  [default: the embedded generator]",
         ),
     ):
         command = option(command)

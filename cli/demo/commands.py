@@ -32,12 +32,13 @@ SHEET: Final = Path("demo-out/contact-sheet.png")
     default=SHEET,
     help="Where to write the contact sheet (PNG).",
 )
-@click.option("--keep", is_flag=True, help="Leave the network running, for a look at its explorer.")
+@click.option("--keep", is_flag=True, help="Leave the network running, so that you can open its explorer.")
 def demo(*, sheet: Path, keep: bool) -> None:
-    """Show a network, a producer and an audit end to end.
+    """Run a network, register synthetic faces and audit them, in one go.
 
-    Starts three validators and a miner, makes and registers 1,000 synthetic faces, audits four images, kills a
-    validator and lets it catch up. Takes about half a minute. The last line on stdout is one JSON object.
+    The demo starts three validators and a miner. It generates and registers 1,000 faces, audits four images,
+    kills a validator and lets it catch up. It takes about half a minute. The last line of its output is a
+    JSON summary.
     """
     from .story import Demonstration
 

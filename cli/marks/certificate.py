@@ -19,22 +19,23 @@ if TYPE_CHECKING:
 
 @click.group()
 def certificate() -> None:
-    """Make and check certificates that sign marks.
+    """Create and check certificates for Content Credentials.
 
-    A mark names whoever the certificate is for. Readers trust it when they know the authority that issued it.
+    Content Credentials name the owner of the certificate. Readers trust them if they know the authority that
+    issued it.
     """
 
 
 @certificate.command(epilog=examples("facechain certificate new 'Example GmbH'"))
 @click.argument("name")
-@click.option("--days", type=click.IntRange(1, 3_650), default=365, help="How long it is valid.")
+@click.option("--days", type=click.IntRange(1, 3_650), default=365, help="How long the certificate is valid.")
 @data_dir_option
 @json_option
 def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
-    """Make a certificate for the organisation NAME, to try marks with.
+    """Create a trial certificate for the organisation NAME.
 
-    Readers elsewhere will find its marks intact, but the signer unknown. For real marks, get a certificate from an
-    authority of the C2PA trust list.
+    Other people's readers will find your manifests valid, but their signer unknown. For real use, get a
+    certificate from an authority on the C2PA trust list.
     """
     from ...media.marks.trial_chain import make_trial_chain
 
@@ -57,7 +58,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @json_option
 def check(*, file: Path, as_json: bool) -> None:
-    """Tell whether the certificates in FILE can sign marks, and name what is missing."""
+    """Check whether the certificates in FILE can sign manifests, and list what is missing."""
     from ...media.marks.certificates import name_of, read_certificates
 
     found = read_certificates(read_pem(file), str(file))

@@ -69,14 +69,15 @@ def compliance(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Report, for each measure of the EU's Code of Practice, whether BATCH meets it and which command shows that.
+    """Check a batch against the EU's Code of Practice on marking.
 
-    BATCH is an id as `facechain submit` prints it. Its registration is verified, and a sample of its images is examined.
-    A batch whose files are not published needs --images. Measures that are met only with a self-made certificate or at a
-    private address are marked "trial only"; that does not change the exit code.
+    BATCH is an id as `facechain submit` prints it. The command verifies its registration, examines a sample
+    of its images, and reports on each measure of the Code. A batch whose files are not published needs
+    --images. A measure that is met only with a self-made certificate or at a private address is shown as
+    "trial only", which does not change the exit code.
 
-    Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node answers.
-    What the Code leaves to you is in docs/compliance.md.
+    Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node
+    answers. docs/compliance.md lists the duties that remain yours.
     """
     import c2pa  # noqa: F401 - named as missing before anything is asked
 

@@ -45,13 +45,21 @@ if TYPE_CHECKING:
     type=click.Path(path_type=Path, exists=True),
 )
 @click.option(
-    "--out", type=click.Path(path_type=Path, file_okay=False), required=True, help="Folder for the copies."
+    "--out",
+    type=click.Path(path_type=Path, file_okay=False),
+    required=True,
+    help="Folder for the marked copies.",
 )
-@click.option("--author", metavar="KEY", help="Ledger key that registers them: a name or 64 hex digits.")
+@click.option(
+    "--author",
+    metavar="KEY",
+    help="The key that will register the images: its name, or the public key in hex.",
+)
 @click.option(
     "--network",
     metavar="ID|FILE",
-    help="Network of the registration: its id or genesis file.  [default: that of the data directory]",
+    help="The network on which they will be registered: its genesis file or its id.  [default: genesis.json "
+    "in the data directory]",
 )
 @model_options
 @click.option("--generator", metavar="FILE|HASH", help="As --model-weights, for a model without a name.")
@@ -88,10 +96,10 @@ def mark(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Write copies of pictures with a C2PA manifest that says that they are synthetic.
+    """Mark images as AI-generated, with Content Credentials.
 
-    The pixels stay as they are, unless you ask for a watermark. Manifests that a picture has already are kept in the new
-    one. The same command again goes on where it stopped, and signs nothing twice.
+    The command writes a copy of each image with a signed C2PA manifest. The pixels stay the same unless you
+    ask for a watermark, and existing manifests are kept. If you run it again, it continues where it stopped.
     """
     from ...media.marks.manifest import Origin
     from ...media.marks.marked_files import mark_files

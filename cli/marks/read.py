@@ -43,12 +43,12 @@ def read(
     data_dir: DataDir,  # noqa: ARG001 - its settings name the trust lists
     as_json: bool,
 ) -> int:
-    """Show what IMAGE says about itself: its C2PA manifests, unsigned labels of generators, and facechain's watermark.
+    """Show the marks in an image file, without asking a node.
 
-    IMAGE may be a folder or zip archive, which stands for all images in it.
+    It shows C2PA manifests, the unsigned labels that generators write, and facechain's watermark. IMAGE may
+    also be a folder or zip archive. Links in the image are never followed.
 
-    Nothing that the image names is fetched. Exit codes: 0 the marks are intact, 1 the file has none, 2 they were changed or
-    are invalid.
+    Exit codes: 0 the marks are valid, 1 the file has none, 2 they are invalid or the image was changed.
     """
     from ...media.files.finder import holds_many
     from ...media.files.source import read_path

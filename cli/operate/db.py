@@ -35,13 +35,16 @@ def db() -> None:
     "--level",
     type=click.IntRange(0, 4),
     default=3,
-    help="0 opens; 1 pages and headers; 2 bodies and signatures; 3 indexes, undo data and state; "
-    "4 everything replayed from block 0.",
+    help="How much to check. 0 only opens the store, 1 adds pages and headers, 2 bodies and signatures, 3 "
+    "indexes, undo data and state, and 4 replays all blocks.",
 )
 @data_dir_option
 @json_option
 def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
-    """Check a store that no node uses; exit code 2 names the first damage."""
+    """Check the store for damage. The node must be stopped.
+
+    If there is damage, the command names the first place and exits with 2.
+    """
     from ...node.maintenance.damage import StoreDamage
     from ...node.maintenance.verify import Level, verify_store
     from ...node.store.errors import StoreCorrupt
@@ -137,7 +140,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
     "--out",
     required=True,
     type=click.Path(path_type=Path, file_okay=False),
-    help="New folder for the copy: a data directory without keys.",
+    help="New folder for the backup.",
 )
 @data_dir_option
 @json_option
@@ -181,14 +184,14 @@ def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json
     epilog=examples("facechain db restore /backup/today", "facechain db restore /backup/today --replace")
 )
 @click.argument("backup", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option("--replace", is_flag=True, help="Also where there is a store already; what is in it is lost.")
+@click.option("--replace", is_flag=True, help="Replace an existing store. Its contents are lost.")
 @data_dir_option
 @json_option
 def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) -> None:
-    """Put BACKUP, as `db backup` made it, into the data directory. The node must be stopped.
+    """Restore BACKUP, a folder from `db backup`, into the data directory. The node must be stopped.
 
-    Missing images and hidden images are added. Settings, tokens, the outbox and votes are restored only where the data
-    directory has none, since the present ones are newer.
+    Missing images and hidden images are added. Settings, tokens, the outbox and votes are restored only if
+    the data directory has none, since the present ones are newer.
     """
     from ...node.maintenance.backups.restore import restore as put_back
 
@@ -200,24 +203,27 @@ def restore(*, backup: Path, replace: bool, data_dir: DataDir, as_json: bool) ->
 @db.command(epilog=examples("facechain db rollback --to 1200", "facechain db rollback --to 1200 --refuse"))
 @click.option("--to", "to", required=True, type=int, metavar="HEIGHT", help="Height of the new tip.")
 @click.option(
-    "--refuse", is_flag=True, help="Never go back to the block above it, and forget what was decided in it."
+    "--refuse",
+    is_flag=True,
+    help="Never accept the first removed block again, and drop the administrators' decisions in it.",
 )
 @click.option(
     "--drop",
     multiple=True,
     metavar="ID",
-    help="Forget this statement, which waits or is taken off. Repeatable.",
+    help="Drop this statement instead of keeping it in the mempool. Repeatable.",
 )
-@click.option("--force", is_flag=True, help="Go below a checkpoint that was accepted.")
+@click.option("--force", is_flag=True, help="Allow going back below an accepted checkpoint.")
 @data_dir_option
 @json_option
 def rollback(
     *, to: int, refuse: bool, drop: tuple[str, ...], force: bool, data_dir: DataDir, as_json: bool
 ) -> None:
-    """Take blocks off the chain; their statements wait in the mempool again.
+    """Remove the newest blocks, and return their statements to the mempool.
 
-    Without --refuse a node that is started afterwards fetches the blocks again and checks them anew. With it, role
-    proposals, approvals and upgrade requests of the refused block do not wait again, or the next block would hold them.
+    Without --refuse, the node fetches and checks these blocks again when it starts. With --refuse it never
+    accepts the first of them again. That block's role proposals, approvals and upgrade requests are then
+    dropped, so that the next block does not repeat them.
     """
     from ...node.maintenance.rollback import roll_back
     from ..common.hexadecimal import read_hash
@@ -240,9 +246,10 @@ def rollback(
 @data_dir_option
 @json_option
 def reindex(*, data_dir: DataDir, as_json: bool) -> None:
-    """Build state and indexes anew from the stored headers and bodies, all or nothing.
+    """Rebuild the state and indexes from the stored blocks.
 
-    Needs as much free disk as the store takes. What does not read back is left out and named.
+    This needs as much free disk space as the store takes. Blocks that cannot be read are left out and listed.
+    If the command is interrupted, the store stays as it was.
     """
     from ...node.maintenance.reindex import reindex as rebuild
 
@@ -264,16 +271,18 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
     required=True,
     type=click.IntRange(min=1),
     metavar="N",
-    help="Number of blocks at the tip that keep their bodies.",
+    help="Number of newest blocks to keep complete.",
 )
-@click.option("--compact", is_flag=True, help="Then write the file anew, without the room that was freed.")
+@click.option(
+    "--compact", is_flag=True, help="Also rewrite the store, so that the freed space returns to the disk."
+)
 @data_dir_option
 @json_option
 def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None:
-    """Drop the records of old batches; headers, state, indexes and signed statements stay.
+    """Delete the records of old batches to save disk space.
 
-    The node serves these bodies no longer, makes no proofs from them, and follows no reorganisation
-    that begins below them.
+    Headers, state, indexes and signed statements stay. The node can no longer serve the pruned blocks, make
+    proofs from them, or follow a reorganisation that begins below them.
     """
     from ...node.maintenance.prune import prune as drop
     from ...node.settings.config import NodeConfig
@@ -294,7 +303,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None
 
 @db.group()
 def snapshot() -> None:
-    """Carry a chain to another node as one file."""
+    """Copy a chain to a new node as one file."""
 
 
 @snapshot.command(name="export", epilog=examples("facechain db snapshot export --out chain.snapshot"))
@@ -338,7 +347,10 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool) -> None:
-    """Make the store of a new node from a snapshot, checked against HASH, work, seals and state root."""
+    """Create the store of a new node from a snapshot.
+
+    The snapshot's work, block signatures and state are checked against HASH.
+    """
     from ...node.maintenance.snapshot import import_snapshot
     from ...node.settings.genesis_file import read_genesis
 

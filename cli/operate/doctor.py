@@ -30,15 +30,16 @@ _HERE: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node 
     type=click.Path(path_type=Path, file_okay=False),
     envvar="FACECHAIN_DATA_DIR",
     show_envvar=True,
-    help="Folder of store, keys and settings.  [default: the platform's folder for user data]",
+    help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
+    "user data]",
 )
 @click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="Settings file (TOML).")
 @json_option
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
-    """Look for what is wrong with a node, and say what to do.
+    """Find problems with a node, and say how to fix them.
 
-    It reads the settings as `node start` does. If the node runs, it is asked how it is. Nothing is changed. Exit code 2
-    when there is a problem.
+    The command reads the same settings as `node start`, and asks the node if it is running. It changes
+    nothing. It exits with 2 if there is a problem.
     """
     from ...node.maintenance.examination import State
     from ...node.settings.config import load_config

@@ -33,9 +33,10 @@ def mine() -> None:
 )
 @json_option
 def bench(*, seconds: float, as_json: bool) -> None:
-    """Print the nonces that one core tries per second, for each backend, and those of a graphics card if there is one.
+    """Print how many nonces per second each mining backend tries, on one core or on a graphics card.
 
-    The setting `mining_backend` names the backend that a node uses; `auto` takes the fastest but the graphics card.
+    The setting `mining_backend` chooses a node's backend. Its default, `auto`, takes the fastest one that
+    runs on the processor.
     """
     from ...node.mining.backends import Backend, chosen, has_graphics_card
 

@@ -37,10 +37,10 @@ PRESET_NAMES = ("standard", "paper", "test")
 
 @click.group()
 def network() -> None:
-    """Found a network.
+    """Create a network, or upgrade its protocol.
 
-    A network is its genesis: parameters, first administrators, first producers and submitters. Its hash is
-    the network id. Every administrator signs it.
+    A genesis file defines a network: its parameters and its initial administrators, producers and submitters.
+    Every administrator signs it, and its hash is the network's id.
     """
 
 
@@ -54,7 +54,7 @@ network.add_command(upgrade)
         "facechain network init --name trial --admin a --producer a --preset test --out genesis.json",
     )
 )
-@click.option("--name", required=True, help="Name of the network, for people.")
+@click.option("--name", required=True, help="Name of the network.")
 @click.option(
     "--admin",
     "admins",
@@ -62,7 +62,8 @@ network.add_command(upgrade)
     multiple=True,
     required=True,
     metavar="KEY",
-    help="First administrator: a key of this machine, which signs, or another's public key. Repeatable.",
+    help="An initial administrator: the name of one of your keys, which signs now, or somebody else's public"
+    " key. Repeatable.",
 )
 @click.option(
     "--producer",
@@ -70,14 +71,14 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="KEY",
-    help="First producer, at least one. Repeatable.",
+    help="An initial producer. At least one is needed. Repeatable.",
 )
 @click.option(
     "--reserve-producer",
     "reserve",
     cls=LongNameOption,
     metavar="KEY",
-    help="One more producer, whose key stays offline for the day on which all others are lost.",
+    help="An extra producer whose key you keep offline, in case all other producer keys are lost.",
 )
 @click.option(
     "--submitter",
@@ -85,7 +86,7 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="KEY",
-    help="First submitter. Repeatable.",
+    help="An initial submitter. Repeatable.",
 )
 @click.option(
     "--preset", type=click.Choice(PRESET_NAMES), default=PRESET_NAMES[0], help="Parameters to start from."
@@ -96,12 +97,12 @@ network.add_command(upgrade)
     cls=LongNameOption,
     multiple=True,
     metavar="NAME=VALUE",
-    help="One parameter, as in spacing-ms=2000. Repeatable.",
+    help="Change one parameter, as in spacing-ms=2000. Repeatable.",
 )
 @click.option(
     "--protocol",
     type=click.IntRange(min=1, max=2),
-    help="Protocol version to begin with; release 0.1.0 knows version 1 alone.  [default: 2]",
+    help="Initial protocol version. Release 0.1.0 supports only version 1.  [default: 2]",
 )
 @click.option(
     "--time-ms",
@@ -109,7 +110,7 @@ network.add_command(upgrade)
     help="Unix time of block 0 in milliseconds.  [default: now]",
 )
 @click.option("--out", type=click.Path(path_type=Path, dir_okay=False), help="File to write; must not exist.")
-@click.option("--dry-run", is_flag=True, help="Print the genesis; sign and write nothing.")
+@click.option("--dry-run", is_flag=True, help="Print the genesis without signing or writing it.")
 @passphrase_file_option
 @data_dir_option
 @json_option
@@ -130,13 +131,13 @@ def init(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Make, sign and write the genesis of a new network.
+    """Create and sign the genesis file of a new network.
 
-    More than half of the administrators must agree on roles and checkpoints, or else two halves of them could go apart:
-    that many are the quorum, unless --param quorum names more.
+    By default, more than half of the administrators must agree on roles and checkpoints, so that two groups
+    of them cannot decide differently. Use --param quorum=N to require more.
 
-    The key of --reserve-producer can begin again when no other producer is left. Keep it, with its passphrase, where
-    nobody can steal it.
+    The key of --reserve-producer can restart the chain when no other producer is left. Keep it and its
+    passphrase offline.
     """
     from ...consensus.base.errors import DecodeError
     from ...node.settings.genesis_file import draft_genesis, write_document
@@ -181,9 +182,9 @@ def init(
 @data_dir_option
 @json_option
 def sign(file: Path, *, key: str, passphrase_file: Path | None, data_dir: DataDir, as_json: bool) -> None:
-    """Add one administrator's signature to a genesis.
+    """Add an administrator's signature to a genesis file.
 
-    Compare what `facechain network show` prints with what was agreed before you sign.
+    Before you sign, compare the output of `facechain network show` with what was agreed.
     """
     from ...node.settings.genesis_file import read_document, write_document
 
@@ -209,9 +210,9 @@ def sign(file: Path, *, key: str, passphrase_file: Path | None, data_dir: DataDi
 @GENESIS_ARGUMENT
 @json_option
 def show(file: Path, *, as_json: bool) -> None:
-    """Print and verify a genesis.
+    """Print and verify a genesis file.
 
-    The exit code is 2 while a signature is missing, and for a file that was changed.
+    The exit code is 2 if a signature is missing or the file was changed.
     """
     from ...node.settings.genesis_file import read_document
 

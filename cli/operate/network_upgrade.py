@@ -24,24 +24,24 @@ HEIGHTS = click.IntRange(min=1, max=2**63 - 1)
 
 @click.group()
 def upgrade() -> None:
-    """Schedule another protocol version.
+    """Schedule a new protocol version.
 
-    It begins at a height once enough administrators asked for the same version and height. Nodes that do not
-    know the version warn from then on and stop before that height.
+    It is scheduled once a quorum of administrators has proposed the same version and height. Nodes that do
+    not support the version warn from then on, and stop before that height.
     """
 
 
 @upgrade.command(
     epilog=examples("facechain network upgrade propose --version 2 --height 120000 --key alice --wait 1")
 )
-@click.option("--version", type=VERSIONS, required=True, help="The version that begins.")
-@click.option("--height", type=HEIGHTS, required=True, help="The first block that has it.")
+@click.option("--version", type=VERSIONS, required=True, help="The new protocol version.")
+@click.option("--height", type=HEIGHTS, required=True, help="Height of the first block with that version.")
 @signing_options
 def propose(*, version: int, height: int, **sending: Any) -> None:
-    """Ask for VERSION from HEIGHT on.
+    """Propose to switch to VERSION at HEIGHT.
 
-    Each administrator runs this with the same numbers: whoever comes after the first approves. A decision
-    replaces what was scheduled before.
+    Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
+    that was scheduled before.
     """
     _ask("request for an upgrade", (version, height), **sending)
 
@@ -49,9 +49,9 @@ def propose(*, version: int, height: int, **sending: Any) -> None:
 @upgrade.command(epilog=examples("facechain network upgrade cancel --key alice --wait 1"))
 @signing_options
 def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
-    """Ask to take back what is scheduled.
+    """Propose to cancel the scheduled upgrade.
 
-    It stays scheduled until enough administrators asked for this.
+    It stays scheduled until a quorum of administrators has run this command.
     """
     from ...node.client.base.access import ask_node
 
@@ -68,7 +68,7 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
 @data_dir_option
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Print the version in force, what is scheduled, and the requests that wait for more administrators."""
+    """Print the current version, the scheduled upgrade, and proposals that need more approvals."""
     from ...node.client.base.access import ask_node
 
     async def ask(client: NodeApi) -> Upgrades:

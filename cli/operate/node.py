@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def node() -> None:
-    """Run a peer of the network."""
+    """Start, inspect and stop a node."""
 
 
 node.add_command(status)
@@ -48,23 +48,32 @@ node.add_command(picture)
     type=click.Path(path_type=Path, file_okay=False),
     envvar="FACECHAIN_DATA_DIR",
     show_envvar=True,
-    help="Folder of store, keys and settings.  [default: the platform's folder for user data]",
+    help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
+    "user data]",
 )
 @click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="Settings file (TOML).")
 @click.option(
     "--genesis",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="The network's genesis file; copied into the data directory at the first start.",
+    help="The network's genesis file. The first start copies it into the data directory.",
 )
 @click.option("--peers", metavar="HOST:PORT,…", help="Peers to stay connected to.")
-@click.option("--listen", metavar="HOST:PORT", help="Where peers connect.  [default: 0.0.0.0:7440]")
-@click.option("--advertise", metavar="HOST:PORT", help="Address told to peers, when it is not --listen.")
 @click.option(
-    "--api", metavar="HOST:PORT", help="Where HTTP API and explorer listen.  [default: 127.0.0.1:7441]"
+    "--listen", metavar="HOST:PORT", help="Address on which to accept peers.  [default: 0.0.0.0:7440]"
 )
-@click.option("--mine/--no-mine", default=None, help="Whether to seal blocks.  [default: no]")
 @click.option(
-    "--mining-key", metavar="NAME", help="Ledger key that seals: a name, or the absolute path of a key file."
+    "--advertise",
+    metavar="HOST:PORT",
+    help="Address to give to peers, if they cannot reach this node at --listen.",
+)
+@click.option(
+    "--api", metavar="HOST:PORT", help="Address of the HTTP API and the explorer.  [default: 127.0.0.1:7441]"
+)
+@click.option("--mine/--no-mine", default=None, help="Whether to mine blocks.  [default: no]")
+@click.option(
+    "--mining-key",
+    metavar="NAME",
+    help="Producer key that signs the mined blocks: its name, or the absolute path of a key file.",
 )
 @click.option(
     "--mining-workers", type=int, metavar="N", help="Processes that search for nonces.  [default: 1]"
@@ -74,9 +83,9 @@ node.add_command(picture)
 @click.option("--print-config", is_flag=True, help="Print the settings as TOML and exit.")
 @passphrase_file_option
 def start(*, config: Path | None, passphrase_file: Path | None, print_config: bool, **options: Any) -> None:
-    """Start a node and run it until it is told to stop (Ctrl-C or SIGTERM).
+    """Start a node, and run it until Ctrl-C or SIGTERM.
 
-    Settings come from the options, then FACECHAIN_NODE_* variables, then config.toml in the data directory.
+    Options override FACECHAIN_NODE_* variables, which override config.toml in the data directory.
     """
     from ...node.settings.config import load_config, render_config
 

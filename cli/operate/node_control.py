@@ -24,7 +24,10 @@ STOP_SECONDS = 60.0
 @data_dir_option
 @json_option
 def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
-    """Show how a running node is. Exit code 2 when something is wrong, with what to do about it."""
+    """Show the state of a running node.
+
+    If something is wrong, the command says what to do and exits with 2.
+    """
     from ...node.client.base.access import ask_node
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
@@ -83,11 +86,11 @@ def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
     type=click.FloatRange(min=0, min_open=True),
     default=STOP_SECONDS,
     metavar="SECONDS",
-    help="How long to wait for its end.",
+    help="How long to wait for the node to stop.",
 )
 @data_dir_option
 def stop(*, timeout: float, data_dir: DataDir) -> None:
-    """Stop the node that runs on this system with the data directory, and wait for its end."""
+    """Stop the node that uses this data directory, and wait until it has ended."""
     from ...node.maintenance.running import stop_node
 
     ended = stop_node(data_dir.store, seconds=timeout)

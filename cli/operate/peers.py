@@ -27,7 +27,7 @@ _KEY_DIGITS_SHOWN: Final = 16
 
 @click.group()
 def peers() -> None:
-    """See, name, remove and ban the peers of a running node."""
+    """List, add, remove and ban the peers of a running node."""
 
 
 @peers.command(name="list", epilog=examples("facechain peers list", "facechain peers list --json"))
@@ -35,7 +35,7 @@ def peers() -> None:
 @data_dir_option
 @json_option
 def list_command(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List the connected peers, and named ones that are not connected."""
+    """List the connected peers, and those that you added but are not connected."""
     answer = _ask(api, data_dir, "GET", "/v1/peers")
     emit(answer, as_json=as_json, lines=_peer_lines(answer))
 
@@ -69,7 +69,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
 @data_dir_option
 @json_option
 def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Name a peer: the node stays connected to it, also after a restart, and never evicts it."""
+    """Add a peer that the node stays connected to, also after a restart."""
     answer = _ask(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
     emit(
         answer,
@@ -84,9 +84,9 @@ def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Forget a named peer and end the connection to it.
+    """Remove a peer that you added, and disconnect it.
 
-    A peer of the node's settings is named again at the next start. One that nobody named may connect again: ban it.
+    A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
     """
     answer = _ask(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is not named any more"])
@@ -108,14 +108,14 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     metavar="TIME",
     help="How long: a number and s, m, h or d.",
 )
-@click.option("--reason", metavar="TEXT", help="Kept with the ban, and told to the peer.")
+@click.option("--reason", metavar="TEXT", help="Reason for the ban. It is stored, and sent to the peer.")
 @api_option
 @data_dir_option
 @json_option
 def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Keep PEER out: a node key, an address or a network. Its connections end at once.
+    """Disconnect and ban PEER, which is a node key, an address or a network.
 
-    A node key costs nothing; who is to stay out for good is banned by address or network.
+    Anybody can make a new node key, so ban the address or network to keep somebody out for good.
     """
     content: dict[str, object] = {"peer": peer, "seconds": _seconds(duration)}
     if reason is not None:
@@ -130,7 +130,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 @data_dir_option
 @json_option
 def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """End a ban; PEER as 'facechain peers bans' shows it."""
+    """Lift a ban. Give PEER as `facechain peers bans` shows it."""
     answer = _ask(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is not banned any more"])
 
@@ -140,7 +140,7 @@ def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List who is kept out, why and until when."""
+    """List the bans, with their reasons and when they end."""
     answer = _ask(api, data_dir, "GET", "/v1/bans")
     rows = [
         (ban["peer"], _time(ban["until_ms"]), "operator" if ban["by_operator"] else "node", ban["reason"])
@@ -157,9 +157,10 @@ def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """List ledger keys that sealed or signed two things in one place.
+    """List keys that signed two different blocks or statements for the same position.
 
-    That breaks no rule and nobody is banned for it; ask the key's owner. Seen since the node started.
+    The list covers the time since the node started. Nobody is banned for this. Ask the key's owner, because
+    the key may have been stolen.
     """
     answer = _ask(api, data_dir, "GET", "/v1/equivocations")
     rows = [

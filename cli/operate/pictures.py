@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def picture() -> None:
-    """Hide registered pictures on the node of this data directory, and show them again."""
+    """Hide registered images on this node, or show them again."""
 
 
 @picture.command(
@@ -28,9 +28,10 @@ def picture() -> None:
 @api_option
 @data_dir_option
 def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
-    """Show a registered picture on no page of this node, and hand its file to nobody.
+    """Stop this node from showing or serving a registered image.
 
-    A running node follows at once. The registration stays on the chain, and other nodes show what they want.
+    A running node applies this at once. The registration stays on the chain, and other nodes are not
+    affected. To delete a file from all nodes, use `facechain erase`.
     """
     from ...node.pictures.hidden import hide
 
@@ -44,7 +45,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @api_option
 @data_dir_option
 def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
-    """Show a hidden picture again."""
+    """Show a hidden image again."""
     from ...node.pictures.hidden import show_again
 
     for digest in _files(image, api, data_dir):
@@ -56,7 +57,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the hidden pictures by the hashes of their files."""
+    """List the file hashes of the hidden images."""
     from ...node.pictures.hidden import HiddenPictures
 
     found = [digest.hex() for digest in HiddenPictures(data_dir.hidden_pictures).all()]

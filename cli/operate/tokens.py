@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @click.group()
 def token() -> None:
-    """Give programs tokens of their own for the API, and take them back."""
+    """Create and revoke API tokens for programs."""
 
 
 @token.command(
@@ -34,17 +34,22 @@ def token() -> None:
     "--scope",
     type=click.Choice(("read", "submit", "admin")),
     default="submit",
-    help="read: reads where they need a token; submit: reads and writes; admin: peers and bans only.",
+    help="What the token allows. read: reading, on a node that requires a token for it. submit: reading and "
+    "writing. admin: only changing peers and bans.",
 )
 @click.option(
     "--key",
     metavar="NAME",
-    help="Ledger key under which pictures sent with this token are registered. Only the token opens its copy.",
+    help="Key under which the node registers images that are sent with this token. The node keeps a copy "
+    "that only the token can decrypt.",
 )
 @passphrase_file_option
 @data_dir_option
 def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None, data_dir: DataDir) -> None:
-    """Make a token and print it. Only its hash is kept, so it cannot be shown again. A running node takes it at once."""
+    """Create a token and print it.
+
+    Only its hash is stored, so it cannot be shown again. A running node accepts it at once.
+    """
     from ...node.api.auth.tokens import Scope
 
     if key is not None and scope != Scope.SUBMIT:
@@ -76,7 +81,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("name")
 @data_dir_option
 def drop(*, name: str, data_dir: DataDir) -> None:
-    """Take a token back. A running node refuses it from the next request on."""
+    """Revoke a token. A running node refuses it from the next request on."""
     try:
         _tokens(data_dir).drop(name)
     except FileNotFoundError:

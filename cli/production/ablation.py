@@ -20,22 +20,31 @@ from ..common.producer_options import device_option, load_faces
     "--data", type=click.Path(path_type=Path, exists=True), required=True, help="Real faces with identities."
 )
 @click.option(
-    "--out", type=click.Path(path_type=Path), required=True, help="Folder of the trainings; goes on there."
+    "--out",
+    type=click.Path(path_type=Path),
+    required=True,
+    help="Folder for the training runs. Unfinished runs in it are continued.",
 )
 @click.option(
     "--preset",
     type=click.Choice(("ppsa-paper", "ppsa-plus", "tiny")),
     default="ppsa-paper",
-    help="What is varied.",
+    help="The preset to vary.",
 )
 @click.option("--images", type=click.IntRange(1), default=20_000, help="Images shown in each training.")
-@click.option("--seeds", type=click.IntRange(1), default=2, help="Trainings of each variant.")
+@click.option("--seeds", type=click.IntRange(1), default=2, help="Training runs for each variant.")
 @click.option(
-    "--count", type=click.IntRange(10), default=1_000, help="Faces for each distance, and to cluster."
+    "--count",
+    type=click.IntRange(10),
+    default=1_000,
+    help="Faces to generate for each distance and for clustering.",
 )
 @click.option("--clusters", type=click.IntRange(2), default=125, help="Number of clusters.")
 @click.option(
-    "--holdout-share", type=click.FloatRange(0, 0.9), default=0.125, help="People never trained on."
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of the people who are held out from training.",
 )
 @device_option
 @json_option
@@ -52,10 +61,11 @@ def ablation(
     device: str,
     as_json: bool,
 ) -> None:
-    """Rerun the paper's ablation on a small budget and tabulate it.
+    """Repeat the paper's ablation study on a small budget.
 
-    Trains the preset as it is, without attention and without smoothed labels, each with several seeds, and clusters the
-    first one's faces in three spaces. A difference below the spread between seeds is no effect.
+    The command trains the preset unchanged, without attention and without smoothed labels, each with several
+    seeds. It also clusters the first variant's faces in three feature spaces. A difference that is smaller
+    than the spread between seeds shows no effect.
     """
     from ...gan import ablation as study
     from ...gan.device import open_device

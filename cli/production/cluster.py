@@ -24,13 +24,16 @@ if TYPE_CHECKING:
     "--images",
     type=click.Path(path_type=Path),
     required=True,
-    help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which is not read as a whole.",
+    help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which need not fit into "
+    "memory.",
 )
 @click.option("--out", type=click.Path(path_type=Path), required=True, help="Folder for the result.")
 @clustering_options
-@click.option("--components", type=click.IntRange(1), default=64, help="Principal components of the pixels.")
+@click.option(
+    "--components", type=click.IntRange(1), default=64, help="Number of principal components to cluster in."
+)
 @click.option("--umap", is_flag=True, help="Draw a UMAP scatter, too (extra 'umap').")
-@click.option("--seed", default="0", help="64 hex digits, or any text that is hashed.")
+@click.option("--seed", default="0", help="Seed: 64 hex digits, or any text.")
 @json_option
 def cluster(
     *,
@@ -44,9 +47,9 @@ def cluster(
 ) -> None:
     """Sort faces into clusters by mini-batch k-means.
 
-    The feature space is the leading principal components of the pixels (docs/producer.md says why). Writes the model,
-    a table of labels, a scatter of the first two components, a histogram of sizes and the face nearest to each centroid,
-    and prints how well the clusters are parted.
+    It clusters the leading principal components of the pixels (docs/producer.md says why). It writes the
+    model, a table of labels, charts, and the face nearest to each centroid, and prints how well the clusters
+    are separated.
     """
     from ...gan.batch.provenance import clustering_record
     from ...gan.clusters.clustering import cluster_images

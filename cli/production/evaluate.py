@@ -32,7 +32,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18")
     "--data",
     type=click.Path(path_type=Path, exists=True),
     required=True,
-    help="Real faces with identities: the training set, of which held-out people are the reference.",
+    help="The training data set, with identities. Generated faces are compared with its held-out people.",
 )
 @click.option(
     "--count", type=click.IntRange(10), default=5_000, help="Faces to generate, and to compare with."
@@ -51,22 +51,29 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18")
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     help="Weights of 2015 as torch-fidelity converted them. [default: torch's cache; never downloaded]",
 )
-@click.option("--holdout-share", type=click.FloatRange(0, 0.9), default=0.125, help="As in the training run.")
+@click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of held-out people. It must be the same as in training.",
+)
 @click.option(
     "--rounds", type=click.IntRange(0), default=5, help="Resamples for the interval of a Fréchet distance."
 )
-@click.option("--seed", type=click.IntRange(0), default=0, help="Decides latents, pairs and resamples.")
+@click.option("--seed", type=click.IntRange(0), default=0, help="Seed for latents, pairs and resamples.")
 @click.option(
     "--distances/--no-distances",
     default=True,
-    help="Whether any feature network is asked; without, only discriminator, pixels and speed.",
+    help="Whether to measure distances in a feature network. Without them you get only the discriminator, "
+    "pixel statistics and speed.",
 )
 @click.option(
     "--beside",
     type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="What an earlier 'evaluate --out' of the same generator wrote; its figures that are not taken again are kept.",
+    help="Output folder of an earlier evaluation of this generator. Its figures are kept unless they are "
+    "measured again.",
 )
-@click.option("--out", type=click.Path(path_type=Path), help="Folder for evaluation.json and its pictures.")
+@click.option("--out", type=click.Path(path_type=Path), help="Folder for evaluation.json and its charts.")
 @resnet_weights_option
 @device_option
 @json_option
@@ -87,10 +94,11 @@ def evaluate(
     device: str,
     as_json: bool,
 ) -> None:
-    """Measure a generator against people it never saw.
+    """Measure the quality of a generator against held-out people.
 
-    Distances, precision and recall in the features of a network under that network's name; the discriminator's verdicts
-    where the training state is at hand; statistics of pixels; speed. Training faces get the same figures, as a scale.
+    It reports distances, precision and recall in the features of each network, pixel statistics and speed. If
+    the run folder has the training state, it also reports the discriminator's accuracy. The same figures for
+    real training faces are printed for comparison.
     """
     from ...gan.device import open_device
     from ...gan.faces.embedded import open_generator

@@ -39,11 +39,11 @@ classifier_option = click.option(
 
 @click.group()
 def expression() -> None:
-    """Tell the facial expressions of faces, with their confidence.
+    """Recognise facial expressions.
 
-    Seven classes: angry, disgust, fear, happy, sad, surprise, neutral. The classifier names what a face looks like in
-    posed or found photographs, not what anyone feels. Faces without labels, such as synthetic ones, get a
-    distribution with its confidence, never an accuracy.
+    There are seven classes: angry, disgust, fear, happy, sad, surprise and neutral. The classifier says what
+    a face looks like, not what anyone feels. Accuracy can be measured only on labelled photographs, so for
+    synthetic faces you get the distribution of the predictions.
     """
 
 
@@ -77,21 +77,19 @@ def expression() -> None:
     "--decay-share",
     type=click.FloatRange(0, 1, min_open=True),
     default=None,
-    help="Last share of the run, over which the learning rate falls. [default: the preset's]",
+    help="The final share of the run, during which the learning rate falls. [default: the preset's]",
 )
 @click.option(
     "--learning-rate",
     type=click.FloatRange(0, 1, min_open=True),
     default=None,
-    help="At its highest. [default: the preset's]",
+    help="Peak learning rate. [default: the preset's]",
 )
-@click.option("--seed", type=click.IntRange(0), default=0, help="Decides initial weights, order and noise.")
+@click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
 @click.option(
     "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
 )
-@click.option(
-    "--resume", is_flag=True, help="Go on from the newest checkpoint in --out, which must hold one."
-)
+@click.option("--resume", is_flag=True, help="Continue from the newest checkpoint in --out.")
 @click.option("--dry-run", is_flag=True, help="Print the resolved configuration and stop.")
 @device_option
 @json_option
@@ -173,10 +171,10 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
 )
 @json_option
 def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool) -> None:
-    """Make one classifier that answers with the mean of several.
+    """Combine several classifiers into one that averages their predictions.
 
-    CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets gain most from each
-    other. An answer takes as long as all of theirs together.
+    CLASSIFIERS are files or run folders, trained on the same data. Networks of different presets complement
+    each other best. The result is as slow as all of them together.
     """
     from ...gan.expression.joining import join_classifiers
 
@@ -316,10 +314,10 @@ def predict(
     device: str,
     as_json: bool,
 ) -> None:
-    """Tell how the classifier's answers to IMAGES are distributed.
+    """Predict the expressions in IMAGES, and print their distribution.
 
-    IMAGES are image files, folders, zips or produced batches. Works without labels and looks for none; so it prints
-    shares and confidence with 95% intervals, and no accuracy.
+    IMAGES are image files, folders, zip archives or batch folders. Labels are not needed or used. The command
+    prints each class's share and confidence with 95% intervals.
     """
     from ...gan.expression.annotation import check_whole
     from ...gan.expression.records import make_table, write_table
@@ -349,8 +347,8 @@ def predict(
 def show_table(*, table: Path, as_json: bool) -> None:
     """Check a file of predictions and summarise it.
 
-    PATH is a file that `predict` wrote, or a batch folder with expressions.jsonl, which must speak of exactly the
-    images of that batch.
+    PATH is a file from `predict`, or a batch folder whose expressions.jsonl covers exactly the images of that
+    batch.
     """
     from ...gan.expression.annotation import read_annotation
     from ...gan.expression.records import read_table

@@ -42,10 +42,10 @@ def generate(
     device: str,
     as_json: bool,
 ) -> None:
-    """Render synthetic faces.
+    """Generate synthetic faces as PNG files.
 
-    The same generator, seed and index give the same file, byte for byte, on the same machine. Nothing is filtered:
-    use `produce` for images that leave the house.
+    On the same machine, the same generator, seed and index always give the same file. The faces are not
+    filtered, so use `produce` for images that you will publish.
     """
     from ...gan.batch.provenance import generation_only
     from ...gan.device import open_device

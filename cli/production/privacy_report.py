@@ -25,7 +25,7 @@ def dp_options(command: Command) -> Command:
             "--dp-unit",
             type=click.Choice(UNITS),
             default=None,
-            help="What the guarantee is about: one image, or all images of one person. [default: image]",
+            help="What the guarantee protects: one image, or all images of one person. [default: image]",
         ),
         click.option(
             "--dp-delta",
@@ -97,7 +97,12 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     default=3_000,
     help="Training images to attack, and as many of held-out people; whole people are drawn.",
 )
-@click.option("--false-match-rate", type=float, default=1e-5, help="Target of the release filter.")
+@click.option(
+    "--false-match-rate",
+    type=float,
+    default=1e-5,
+    help="Share of pairs of different people that the release filter may take for a match.",
+)
 @device_option
 @json_option
 def privacy_report(
@@ -110,10 +115,10 @@ def privacy_report(
     device: str,
     as_json: bool,
 ) -> None:
-    """Attack a trained generator and report what it gives away about its training faces.
+    """Test what a generator reveals about its training faces.
 
-    Appends a privacy record of aggregates to RUN/stage.json. The sheet of nearest training faces in
-    RUN/operator-only shows real people: it is for the operator's eyes.
+    The command runs privacy attacks, and adds their summary figures to RUN/stage.json. It also writes a sheet
+    of the nearest training faces to RUN/operator-only. That sheet shows real people, so do not share it.
     """
     from ...gan.device import open_device
     from ...gan.privacy.report import ReportOptions, data_of_run, report_on

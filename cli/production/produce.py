@@ -114,7 +114,7 @@ class _Cluster:
         "facechain produce --count 100 --out batch/ --mark --key alice",
     ),
 )
-@click.option("--count", type=click.IntRange(1), default=1_000, help="Images of the batch.")
+@click.option("--count", type=click.IntRange(1), default=1_000, help="Number of images in the batch.")
 @click.option("--out", type=click.Path(path_type=Path), required=True, help="Batch folder to write.")
 @clustering_options
 @click.option(
@@ -123,17 +123,27 @@ class _Cluster:
     cls=LongNameOption,
     type=click.Path(path_type=Path, exists=True),
     default=None,
-    help="Data set the generator was trained on; switches the release filter on. Without it the batch says "
-    "'filter: none'. No embedding of it is written anywhere.",
+    help="The generator's training data set. It turns on the release filter, which drops faces that are too "
+    "close to a training face. Nothing computed from it is saved.",
 )
-@click.option("--false-match-rate", type=float, default=1e-5, help="Target of the release filter.")
-@click.option("--holdout-share", type=click.FloatRange(0, 0.9), default=0.125, help="As in the training run.")
+@click.option(
+    "--false-match-rate",
+    type=float,
+    default=1e-5,
+    help="Share of pairs of different people that the release filter may take for a match.",
+)
+@click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of held-out people. It must be the same as in training.",
+)
 @click.option(
     "--store",
     "store_url",
     cls=LongNameOption,
     default=None,
-    help="Folder or URL. [default: images in the data directory]",
+    help="Folder or URL in which to store the images. [default: images in the data directory]",
 )
 @click.option(
     "--expression",
@@ -145,7 +155,7 @@ class _Cluster:
     "is_marked",
     cls=LongNameOption,
     is_flag=True,
-    help="Sign into each image that it is synthetic (extra 'c2pa'); the marked file is what is registered.",
+    help="Add Content Credentials to each image before it is registered. Needs the extra 'c2pa'.",
 )
 @watermark_options(
     "Hide a number in the pixels that leads to the registration, in facechain's own way or as a TrustMark by Adobe. Needs a "
@@ -156,21 +166,30 @@ class _Cluster:
     "--engine",
     type=click.Choice(("local", "ray")),
     default="local",
-    help="Compute here, or on the workers of a Ray cluster (extra 'ray'); the bytes are the same.",
+    help="Compute here, or on the workers of a Ray cluster (extra 'ray'). The result is the same.",
 )
 @click.option(
     "--workers", type=click.IntRange(1), default=None, help="Ray workers. [default: one per processor]"
 )
 @click.option("--ray-address", default=None, help="Ray cluster to join. [default: one on this machine]")
-@click.option("--private", is_flag=True, help="Keep seed and look of the images off the chain.")
+@click.option(
+    "--private",
+    is_flag=True,
+    help="Keep the seed and the perceptual hashes off the chain, and upload no images.",
+)
 @click.option(
     "--encrypt",
     is_flag=True,
     help="As --private, and upload the images encrypted, for viewers that you choose.",
 )
-@click.option("--model-statement", metavar="HEX", default=None, help="Training stage already on chain.")
+@click.option(
+    "--model-statement",
+    metavar="HEX",
+    default=None,
+    help="Id of the model's training stage, if it is already on the chain.",
+)
 @click.option("--submit/--no-submit", default=True, help="Sign and send the batch to a node.")
-@click.option("--key", default=None, metavar="NAME", envvar="FACECHAIN_KEY", help="Ledger key that signs.")
+@click.option("--key", default=None, metavar="NAME", envvar="FACECHAIN_KEY", help="Key to sign with.")
 @passphrase_file_option
 @api_option
 @wait_options
@@ -206,9 +225,10 @@ def produce(
     device: str,
     as_json: bool,
 ) -> None:
-    """Generate, filter, cluster, store and submit in one go.
+    """Generate, filter, cluster and register a batch of faces.
 
-    Writes a batch folder that `facechain submit --batch` also takes, so a node that is down loses nothing.
+    The batch is first written to a folder. If the node is down, send that folder later with `facechain submit
+    --batch`.
     """
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch

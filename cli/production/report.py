@@ -35,7 +35,7 @@ SEARCHER = "facechain.node.mining.search on one core"
 @click.option(
     "--evaluation",
     type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="What 'evaluate --out' wrote. [default: the run folder]",
+    help="Output folder of 'evaluate --out'. [default: the run folder]",
 )
 @click.option(
     "--batch",
@@ -45,12 +45,13 @@ SEARCHER = "facechain.node.mining.search on one core"
 @click.option(
     "--receipt",
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
-    help="What 'submit --json' or 'produce --json' printed: says where the stages stand on the chain.",
+    help="File with the output of 'submit --json' or 'produce --json', which locates the stages on the "
+    "chain.",
 )
 @click.option(
     "--ablation",
     type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="What 'ablation --out' wrote.",
+    help="Output folder of 'ablation --out'.",
 )
 @click.option(
     "--faces",
@@ -62,7 +63,7 @@ SEARCHER = "facechain.node.mining.search on one core"
     "--mining-blocks",
     type=click.IntRange(0, MINING_BLOCKS_MAX),
     default=64,
-    help="Headers to mine at the paper's four zeros for the page; 0 mines none.",
+    help="Number of block headers to mine at the paper's difficulty, to measure the mining time.",
 )
 @click.option(
     "--watts",
@@ -84,10 +85,10 @@ def report(
     watts: float,
     as_json: bool,
 ) -> None:
-    """Write a page with the paper's tables and figures as this run has them.
+    """Write a page with the paper's tables and figures for a run.
 
-    One HTML file with everything inside: it opens without a network and prints. What was not measured is named with the
-    command that measures it.
+    The result is one self-contained HTML file. For anything that was not measured, it names the command that
+    measures it.
     """
     from ...gan.report.collect import Sources, gather
     from ...gan.report.page import render

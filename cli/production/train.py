@@ -53,12 +53,12 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching")
 @click.option(
     "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
 )
-@click.option("--seed", type=click.IntRange(0), default=0, help="Decides initial weights, order and noise.")
+@click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
 @click.option(
     "--holdout-share",
     type=click.FloatRange(0, 0.9),
     default=0.125,
-    help="Share of the people that training never sees.",
+    help="Share of the people who are held out from training.",
 )
 @click.option(
     "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
@@ -66,7 +66,7 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching")
 @click.option(
     "--resume",
     is_flag=True,
-    help="Go on from the newest checkpoint in --out, with the settings that the run was started with.",
+    help="Continue from the newest checkpoint in --out, with the run's original settings.",
 )
 @click.option(
     "--from",
@@ -74,14 +74,14 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching")
     cls=LongNameOption,
     metavar="GENERATOR",
     multiple=True,
-    help="Begin with trained weights: a generator file, a run folder, or 'embedded'; given several times, with the mean. "
-    "[default: random weights]",
+    help="Begin with trained weights: a generator file, a run folder, or 'embedded'; if you give several, "
+    "their weights are averaged. [default: random weights]",
 )
 @click.option(
     "--evaluate",
     type=click.IntRange(0),
     default=0,
-    help="At the end, measure the distance of so many images to held-out faces; 0: do not.",
+    help="At the end, generate this many faces and measure their distance from held-out faces.",
 )
 @click.option(
     "--set",
@@ -127,8 +127,8 @@ def train(
 ) -> int:
     """Train a generator on real faces.
 
-    A run that was interrupted continues with --resume exactly as if it had not been. Ctrl-C and SIGTERM end the
-    step at hand, write a checkpoint and stop with exit code 130. Under torchrun the processes share each batch.
+    Ctrl-C and SIGTERM finish the current step, write a checkpoint and exit with 130. With --resume, the run
+    then continues exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
     """
     weights = _open_start(start)
     own = _own_settings(out) if resume and out is not None else None

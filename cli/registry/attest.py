@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     type=click.IntRange(min=0),
     default=0,
     metavar="N",
-    help="Which of several registrations of these pixels, from 0, the oldest first.",
+    help="Which registration to attest, if there are several. The oldest is 0.",
 )
-@click.option("--note", default="", help="How it was reproduced; kept on the chain.")
+@click.option("--note", default="", help="A note on how you reproduced it. It is public on the chain.")
 @rendering_options
 @signing_options
 def attest(
@@ -50,10 +50,10 @@ def attest(
     api: str,
     **sending: Any,
 ) -> None:
-    """Render IMAGE again from its model, and say on the chain that it has exactly the registered pixels.
+    """Generate an image again, and confirm the match on the chain.
 
-    The registration is audited first; what the node says is not believed. It names the model, the seed and the index.
-    Without the model there is nothing to attest. With the key that registered the batch it proves nothing, and audits say
+    The command audits IMAGE to learn its model, seed and index, and generates it from those. You need the
+    model for that. An attestation with the key that registered the batch proves nothing new, and audits say
     so.
     """
     from ...consensus.kinds import Kind

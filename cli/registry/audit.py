@@ -48,16 +48,19 @@ _RENDERED: Final = {
     "--proof",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Write what proves the answer, also that an image is not registered, to a file for `facechain verify`.",
+    help="Save a proof of the result for `facechain verify`. This also works for an image that is not "
+    "registered.",
 )
 @click.option(
     "--out",
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Write a line for each image to a .csv or .jsonl file. The same command again goes on where it stopped.",
+    help="Write a line for each image to a .csv or .jsonl file. Images that already have a line are skipped.",
 )
 @click.option(
-    "--regenerate", is_flag=True, help="Render the image again and compare; needs the extra 'producer'."
+    "--regenerate",
+    is_flag=True,
+    help="Generate the image again and compare the pixels. Needs the extra 'producer'.",
 )
 @rendering_options
 @click.option(
@@ -66,7 +69,8 @@ _RENDERED: Final = {
     "trust_network",
     cls=LongNameOption,
     metavar="ID|FILE",
-    help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
+    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
+    "directory]",
 )
 @api_option
 @data_dir_option
@@ -84,15 +88,17 @@ def audit(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Trace SUBJECT, an image file or the hash of one, to its origin. The id of a batch stands for all its images.
+    """Find out who registered an image, when, and from which model.
 
-    Of several subjects, folders and zip archives, each image has a line; `-` reads hashes and paths from standard input.
+    SUBJECT is an image file, its hash, a folder, a zip archive or the id of a batch. With `-`, hashes and
+    paths are read from standard input. If there are several images, each gets one line.
 
-    A node is asked, and not believed: the evidence is verified here, and held against headers that the data directory
-    keeps of each network. Exit codes: 0 verified, 1 not found, 2 altered or failed, 3 usage, 4 node unreachable, 7
-    withdrawn or disputed, 8 nothing settled: nothing of yours vouches for the chain, or the node may not know all
-    registrations. What a registration proves, and what not, is in
-    docs/audit.md.
+    The command asks a node for evidence and verifies it here, so you need not trust the node. docs/trust.md
+    says what a registration proves.
+
+    Exit codes: 0 verified, 1 not found, 2 altered copy or failed check, 3 wrong usage, 4 no node answers, 7
+    withdrawn or disputed, 8 inconclusive (you have no trust anchor, or the node may not know all
+    registrations).
     """
     subjects = (subject, *more)
     if out is not None or is_many(subjects):

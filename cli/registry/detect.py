@@ -50,15 +50,16 @@ def detect(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Tell whether an image is marked or registered as AI-generated, who says so, and with what confidence.
+    """Check whether an image is marked or registered as AI-generated.
 
-    Five signals are checked: its Content Credentials, its unsigned metadata, its watermark, and an exact or visual match in
-    a node's registry. A folder or zip archive stands for all images in it. The node gets only hashes, and nothing that an
-    image links to is fetched. The rules are in docs/detect.md.
+    The result says who claims so, and with what confidence. Five signals are checked: Content Credentials,
+    unsigned metadata, the watermark, and an exact or visual match in a node's registry. You can also name a
+    folder or zip archive. The node receives only hashes, and links in an image are never followed. The rules
+    are in docs/detect.md.
 
-    Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2 a copy of such
-    an image or one that resembles it, 3 usage, 4 the file says nothing and no node answers, 7 withdrawn or disputed, 8
-    inconclusive.
+    Exit codes: 0 claimed to be AI-generated, 1 no mark found (which does not prove that a camera took it), 2
+    a copy of such an image or one that resembles it, 3 wrong usage, 4 the file has no mark and no node
+    answers, 7 withdrawn or disputed, 8 inconclusive.
     """
     from ...media.files.finder import holds_many
     from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary

@@ -33,11 +33,11 @@ def erase(
     timeout: float,
     as_json: bool,
 ) -> None:
-    """Delete the file of a registered image, or all files of a batch, on all nodes. This cannot be undone.
+    """Delete the files of registered images from all nodes.
 
-    Nodes delete the file, its thumbnail, its manifest and its reference, and never accept or fetch it again. The
-    registration stays valid, and audits say that the file was erased. The key must have registered the file first, or
-    be an administrator's.
+    Name one image or a whole batch. This cannot be undone. Nodes delete the file, its thumbnail, its manifest
+    and its reference, and never accept or fetch it again. The registration stays valid, and audits say that
+    the file was erased. The key must have registered the file first, or be an administrator's.
     """
     from ...node.client.base.access import ask_node
     from ...node.client.submitting import erasure

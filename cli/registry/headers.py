@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
 @click.group()
 def headers() -> None:
-    """Keep a chain of headers without a node.
+    """Download block headers to verify proofs offline.
 
-    The headers of a network, from its genesis on, with the proof that every one was sealed by a producer. `facechain
-    verify --headers` holds proofs against it. What that is worth is in docs/trust.md.
+    `facechain verify --headers` can use them as a trust anchor for a proof that no checkpoint covers. See
+    docs/trust.md.
     """
 
 
@@ -37,21 +37,22 @@ def headers() -> None:
     required=True,
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Headers file; one that is there is checked and continued.",
+    help="File of headers. An existing one is checked and extended.",
 )
 @click.option(
     "--network",
     metavar="ID|FILE",
-    help="Network that counts: its id or its genesis file.  [default: the file's, or that of the data directory]",
+    help="The network that you trust: its genesis file or its id.  [default: that of the headers file, or "
+    "genesis.json in the data directory]",
 )
 @api_option
 @data_dir_option
 @json_option
 def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Bring a headers file up to the chain that a node shows.
+    """Create or update a file of headers from a node.
 
-    The node is not believed: a header that does not hold is refused (exit code 2), and of two chains the one with more
-    work stays.
+    Each header must be signed by a producer, or the command exits with 2. Of two competing chains, the one
+    with more work is kept.
     """
     from ...node.client.base.access import ask_node
 

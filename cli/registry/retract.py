@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     metavar="N",
     help="Only image number N of the batch, from 0.  [default: all of it]",
 )
-@click.option("--reason", required=True, help="Why; kept on the chain.")
+@click.option("--reason", required=True, help="Reason for the withdrawal. It is public on the chain.")
 @signing_options
 def retract(
     *,
@@ -45,10 +45,11 @@ def retract(
     api: str,
     **sending: Any,
 ) -> None:
-    """Withdraw TARGET: an image file, its hash, or the id of a batch or stage.
+    """Withdraw the registration of an image, a batch or a stage.
 
-    The registration stays on the chain, and audits report that it was withdrawn, and why. Nodes stop serving the file.
-    Its author or an administrator can do it. To delete a file and keep its registration valid, use `facechain erase`.
+    TARGET is an image file, its hash, or the id of a batch or stage. Only its author or an administrator can
+    withdraw it. The registration stays on the chain, and audits report that it was withdrawn, and why. Nodes
+    stop serving the file. To delete a file and keep its registration valid, use `facechain erase`.
     """
     from ...consensus.kinds import Kind
     from ...node.client.base.access import ask_node

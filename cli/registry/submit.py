@@ -63,13 +63,13 @@ __all__ = (
     type=click.Path(path_type=Path),
     help="Folder, zip archive or image, or a folder that `facechain produce` wrote.",
 )
-@click.option("--resume", is_flag=True, help="Go on with every batch that is kept in the outbox.")
+@click.option("--resume", is_flag=True, help="Continue all unfinished batches in the outbox.")
 @click.option(
     "--key",
     metavar="NAME",
     envvar="FACECHAIN_KEY",
     show_envvar=True,
-    help="Ledger key that signs: a name in the data directory, or the path of a key file.",
+    help="Key to sign with: its name, or the path of a key file.",
 )
 @click.option(
     "--unpublished",
@@ -85,13 +85,18 @@ __all__ = (
     help="Upload the images encrypted, for viewers that you choose with `facechain view grant`; as --private otherwise.",
 )
 @click.option(
-    "--skip-damaged", is_flag=True, help="Go without refused images and unreadable files, and name them."
+    "--skip-damaged",
+    is_flag=True,
+    help="Skip and list the files that cannot be registered, instead of stopping.",
 )
 @click.option(
     "--no-objects", is_flag=True, help="Upload nothing: neither files nor, with --unpublished, references."
 )
 @click.option(
-    "--dry-run", cls=LongNameOption, is_flag=True, help="Read and check the batch; sign and send nothing."
+    "--dry-run",
+    cls=LongNameOption,
+    is_flag=True,
+    help="Read and check the batch without signing or sending it.",
 )
 @model_options
 @api_option
@@ -116,11 +121,13 @@ def submit(
     wait: int,
     as_json: bool,
 ) -> None:
-    """Sign and submit a batch of images.
+    """Register a batch of images on the chain.
 
-    The batch is written to the outbox in the data directory first, so a node that is down or a crash loses
-    nothing: `--resume` goes on. Submitting the same images again returns the receipt that is there. The node takes
-    writes with its token only: FACECHAIN_API_TOKEN, or the one in the data directory.
+    The batch is saved in the outbox of the data directory before it is sent. If the node is down or the
+    command is interrupted, continue with --resume. Submitting the same images again returns the existing
+    receipt.
+
+    The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
     if resume == (batch is not None):
         raise UsageError("submit", expected="--batch PATH or --resume", got="both" if resume else "neither")

@@ -19,14 +19,14 @@ _DIGITS_SHOWN = 12
 
 @click.group()
 def outbox() -> None:
-    """See and drop the batches that were submitted from here."""
+    """List and drop the batches that you submitted."""
 
 
 @outbox.command(name="list", epilog=examples("facechain outbox list", "facechain outbox list --json"))
 @data_dir_option
 @json_option
 def list_command(*, data_dir: DataDir, as_json: bool) -> None:
-    """List the batches, the oldest first, with what is known of each."""
+    """List the batches and their last known status, oldest first."""
     from ...node.client.submitting.outbox import Outbox
 
     content = [_summary(group) for group in Outbox.of(data_dir).groups()]
@@ -44,7 +44,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 @data_dir_option
 @json_option
 def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
-    """Show the receipt of a batch as it was known last. The beginning of its ID is enough."""
+    """Show the last known receipt of a batch. The first digits of its ID are enough."""
     content = _find(data_dir, batch).receipt()
     if content is None:
         raise NotFoundError(
@@ -61,9 +61,9 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
 @click.argument("batch", metavar="ID")
 @data_dir_option
 def drop(*, batch: str, data_dir: DataDir) -> None:
-    """Forget a batch: `submit --resume` does not go on with it.
+    """Remove a batch from the outbox, so that `submit --resume` no longer sends it.
 
-    What a node has already is sealed all the same. `facechain retract` withdraws it.
+    If a node already has the batch, it still goes onto the chain. Use `facechain retract` to withdraw it.
     """
     group = _find(data_dir, batch)
     state = _summary(group)["state"]

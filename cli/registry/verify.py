@@ -36,13 +36,13 @@ if TYPE_CHECKING:
     "--headers",
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
-    help="Chain of headers (facechain headers sync) that the proof's tip must be on.",
+    help="File from `facechain headers sync`. The proof must be on that chain.",
 )
 @click.option(
     "--height",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="Of a role proof: the height that is asked about.  [default: that of the proof]",
+    help="For a role proof: the height to check.  [default: that of the proof]",
 )
 @click.option(
     "--network",
@@ -50,7 +50,8 @@ if TYPE_CHECKING:
     "network",
     cls=LongNameOption,
     metavar="ID|FILE",
-    help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
+    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
+    "directory]",
 )
 @data_dir_option
 @json_option
@@ -64,13 +65,14 @@ def verify(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Check that PROOF proves the registration of IMAGE, or that there is none, or what a ROLE_PROOF says.
+    """Check a proof file offline.
 
-    It asks no node and uses no network.
+    PROOF is a file from `facechain audit --proof`, which proves that IMAGE is registered or that it is not.
+    ROLE_PROOF is a file from `facechain role prove`. You need a trust anchor: the network's genesis file, and
+    either a checkpoint in the proof or headers of your own.
 
-    A chain counts when administrators of the named network vouch for it, or headers of your own. Exit codes: 0 verified
-    (the key had the role), 1 proven not to be registered (the key had not the role), 2 the proof does not hold, 3
-    usage, 7 withdrawn or disputed, 8 nothing of yours vouches for the chain.
+    Exit codes: 0 verified (or: the key had the role), 1 proven not to be registered (or: the key did not have
+    the role), 2 the proof is invalid, 3 wrong usage, 7 withdrawn or disputed, 8 you have no trust anchor.
     """
     from ...node.client.auditing.proofs import verify_proof
     from ...node.client.auditing.role_proof import verify_role_proof

@@ -37,9 +37,9 @@ KEY_DIGITS: Final = 16
 
 @click.group()
 def checkpoint() -> None:
-    """Declare a block final as a witness.
+    """Sign checkpoints, which make blocks final.
 
-    Nodes never leave the chain below a checkpoint that enough administrators vouch for.
+    Once a quorum of administrators has signed a block, nodes never replace it or any block before it.
     """
 
 
@@ -59,10 +59,11 @@ def create(
     timeout: float,
     as_json: bool,
 ) -> None:
-    """Vouch for the block at HEIGHT of the node's chain.
+    """Sign a checkpoint for the block at HEIGHT.
 
-    Without HEIGHT, the block 6 below the tip. The node's word is taken for which block that is: ask your own. A key
-    never vouches for two chains; what it said is kept in the data directory.
+    Without HEIGHT, it signs the block 6 below the tip. The command relies on the node to say which block that
+    is, so use your own node. It records each vote in the data directory, and never signs for two different
+    chains.
     """
     from ...node.client.base.access import ask_node
     from ...node.client.witnessing.vouching import create_checkpoint
@@ -99,7 +100,7 @@ def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author
     default=BLOCKS_BETWEEN,
     show_default=True,
     metavar="BLOCKS",
-    help="Vouch for the multiples of this power of two. All witnesses of a network need the same.",
+    help="Sign every Nth block. N is a power of two, and must be the same for all witnesses of a network.",
 )
 @click.option(
     "--depth",
@@ -107,7 +108,7 @@ def _author(data_dir: DataDir, key: str, passphrase_file: Path | None) -> Author
     default=MARGIN_BLOCKS,
     show_default=True,
     metavar="BLOCKS",
-    help="How far below the tip a block must be.",
+    help="Sign a block only when this many blocks follow it.",
 )
 @key_option
 @passphrase_file_option
@@ -124,10 +125,10 @@ def witness(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Vouch for blocks by itself, until Ctrl-C or SIGTERM.
+    """Sign checkpoints automatically, until Ctrl-C or SIGTERM.
 
-    Follows a node and signs checkpoints, and nothing else. The node never sees the key. It can be ended at any moment,
-    and never vouches for two chains. With --json it prints each step as a line.
+    The witness follows a node and signs nothing but checkpoints. The node never sees the key. You can stop it
+    at any moment, and it never signs for two different chains. With --json it prints a line for each step.
     """
     if every & (every - 1):
         raise UsageError("option --every", expected="a power of two, so that different ones meet", got=every)
@@ -161,7 +162,7 @@ async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> N
 @data_dir_option
 @json_option
 def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
-    """Print the highest checkpoint that enough administrators vouch for, and whose votes are missing since."""
+    """Print the newest checkpoint, and whose votes are missing for the next one."""
     from ...node.client.base.access import ask_node
 
     board = ask_node(api, data_dir, lambda client: client.checkpoints())

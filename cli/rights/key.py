@@ -24,10 +24,10 @@ UNPROTECTED = "warning: key {name} has no passphrase: whoever reads {path} can s
 
 @click.group()
 def key() -> None:
-    """Make and keep signing keys.
+    """Create and manage signing keys.
 
-    Keys are encrypted files (PKCS#8) in the folder keys of the data directory. There is no copy anywhere
-    else: export one to a safe place.
+    Keys are encrypted PKCS#8 files in the folder `keys` of the data directory. No other copy exists, so
+    export each key to a safe place.
     """
 
 
@@ -46,7 +46,7 @@ def key() -> None:
 def new(
     name: str, *, passphrase_file: Path | None, no_passphrase: bool, data_dir: DataDir, as_json: bool
 ) -> None:
-    """Make a ledger key."""
+    """Create a signing key, and print its public key."""
     from ...node.keys.keystore import Keystore
 
     keystore = Keystore(data_dir.keys)
@@ -151,7 +151,7 @@ def export(
 @NAME_ARGUMENT
 @click.argument("file", type=click.Path(path_type=Path, exists=True, dir_okay=False))
 @passphrase_file_option
-@click.option("--no-passphrase", is_flag=True, help="Keep a key that comes unencrypted as it is.")
+@click.option("--no-passphrase", is_flag=True, help="If the key is unencrypted, store it unencrypted.")
 @data_dir_option
 @json_option
 def import_key(
@@ -163,9 +163,10 @@ def import_key(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Take in an Ed25519 key file as NAME.
+    """Import an Ed25519 key file as NAME.
 
-    An encrypted key keeps its passphrase. Files of other programs are read as well, as `openssl genpkey -algorithm ed25519` writes them.
+    An encrypted key keeps its passphrase. Files from other programs work too, such as those of `openssl
+    genpkey -algorithm ed25519`.
     """
     from ...node.keys.keystore import Keystore
 
@@ -182,10 +183,11 @@ def import_key(
 def rotate(
     *, new_key: str, key: str, passphrase_file: Path | None, data_dir: DataDir, api: str, **sending: Any
 ) -> None:
-    """Hand all roles of --key to NEW, a key of this machine that has none yet.
+    """Transfer all roles of --key to NEW, one of your keys that has no role yet.
 
-    The old key can say nothing afterwards. What it registered stays its own: grant viewers of its private batches
-    before, since NEW cannot. A node that mines needs NEW as its mining key.
+    The old key cannot sign statements afterwards, and its registrations stay under its name. NEW cannot grant
+    viewers access to the old key's private batches, so do that first. A node that mines needs NEW as its
+    mining key.
     """
     from ...consensus.base.signing import Purpose
     from ...consensus.kinds import Kind

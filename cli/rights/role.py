@@ -38,9 +38,11 @@ MAX_QUORUM = 255
 def role() -> None:
     """Grant and revoke roles.
 
-    Roles: admin (grants and revokes), producer (seals blocks, registers images), submitter (registers
-    images), viewer (is given encrypted images). A change takes effect once enough administrators approved it;
-    a proposal counts as its author's approval. `role quorum` changes how many that are.
+    An admin votes on roles. A producer mines blocks and registers images. A submitter only registers images.
+    A viewer can be given encrypted images.
+
+    A change takes effect once a quorum of administrators has approved it. A proposal counts as its author's
+    approval.
     """
 
 
@@ -59,14 +61,14 @@ def role() -> None:
     "--suspect-since",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="With --revoke: the key's statements from this height on are disputed.",
+    help="With --revoke: mark the key as compromised. Its statements from this height on are disputed.",
 )
 @click.option("--encryption-key", metavar="HEX", help="With --grant viewer: the viewer's X25519 key.")
-@click.option("--note", default="", help="Reason, kept on the chain.")
+@click.option("--note", default="", help="Reason for the change. It is public on the chain.")
 @click.option(
     "--name",
     metavar="TEXT",
-    help="With --grant, producer or submitter: what audits and pages call the key.",
+    help="With --grant producer or submitter: the name that audits and pages show for the key.",
 )
 @signing_options
 def propose(
@@ -125,12 +127,13 @@ def propose(
 
 @role.command(epilog=examples("facechain role quorum 3 --key alice --wait 1"))
 @click.argument("number", type=click.IntRange(min=1, max=MAX_QUORUM))
-@click.option("--note", default="", help="Reason, kept on the chain.")
+@click.option("--note", default="", help="Reason for the change. It is public on the chain.")
 @signing_options
 def quorum(*, number: int, note: str, passphrase_file: Path | None, **sending: Any) -> None:
-    """Propose that NUMBER administrators decide from then on, more than half of them.
+    """Propose that NUMBER administrators must agree on future decisions.
 
-    As many as decide now have to approve it. Needs protocol version 2.
+    NUMBER must be more than half of them. The present quorum has to approve the change. Needs protocol
+    version 2.
     """
     from ...consensus.kinds import Kind, Role, RoleAction
     from ...consensus.payloads import RoleProposal
@@ -217,7 +220,7 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     "--height",
     type=click.IntRange(min=0),
     metavar="HEIGHT",
-    help="Height to tell about.  [default: the tip's]",
+    help="Height to check.  [default: the tip's]",
 )
 @click.option(
     "--out",
@@ -225,12 +228,13 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     required=True,
     type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
-    help="Where the proof goes; `facechain verify` checks it without a node.",
+    help="File for the proof, which `facechain verify` checks without a node.",
 )
 @click.option(
     "--network",
     metavar="ID|FILE",
-    help="Network that counts: its id or its genesis file.  [default: that of the data directory]",
+    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
+    "directory]",
 )
 @api_option
 @data_dir_option
@@ -246,9 +250,9 @@ def prove(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Write a proof of the heights at which KEY had ROLE, or that it never had.
+    """Save a proof of the heights at which KEY had ROLE, or that it never had it.
 
-    It is judged as `facechain verify` does, with headers that the data directory keeps of the named network.
+    The proof is then checked as `facechain verify` would, against the headers in the data directory.
     """
     from ...node.client.auditing.role_proof import fetch_with_headers
     from ...node.client.auditing.trust_store import Keeper

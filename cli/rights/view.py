@@ -35,7 +35,7 @@ OUT = click.option(
     type=click.Path(path_type=Path, dir_okay=False),
     required=True,
     metavar="FILE",
-    help="File to write, of mode 0600; must not exist.",
+    help="New file to write. Only you can read it.",
 )
 
 
@@ -44,11 +44,11 @@ UNPROTECTED = "warning: the viewer's key has no passphrase: whoever reads {path}
 
 @click.group()
 def view() -> None:
-    """Let viewers open private batches.
+    """Share encrypted batches with viewers.
 
-    A viewer makes a key (`view key`); administrators grant its owner the role with it (`role propose --grant
-    viewer --encryption-key`). Whoever registered a batch (`submit --encrypt`) then wraps its content key for that
-    viewer (`view grant`), who opens the images (`view show`).
+    First the viewer creates a key (`view key`), and administrators grant the role with it (`role propose
+    --grant viewer --encryption-key`). The author of an encrypted batch (`submit --encrypt`) then grants
+    access (`view grant`), and the viewer decrypts the images (`view show`).
     """
 
 
@@ -63,7 +63,7 @@ def view() -> None:
 @passphrase_file_option
 @json_option
 def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json: bool) -> None:
-    """Make a viewer's key and print its public part, which the role grant names."""
+    """Create a viewer's key, and print the public key that administrators need for the role."""
     from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
     from ...node.keys.view_keys import public_bytes, write_view_key
@@ -94,7 +94,8 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     cls=LongNameOption,
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
-    help="The batch's content key: a file of 32 bytes, of mode 0600.  [default: that of `submit --encrypt`]",
+    help="The batch's content key: a file of 32 bytes that only you can read.  [default: that of `submit "
+    "--encrypt`]",
 )
 @click.option(
     "--until",
@@ -102,7 +103,7 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
     cls=LongNameOption,
     type=click.IntRange(min=1, max=2**63 - 1),
     metavar="HEIGHT",
-    help="Last block for which the grant holds; needs protocol version 2.  [default: no end]",
+    help="Last block at which the grant is valid. Needs protocol version 2.  [default: no end]",
 )
 @signing_options
 def grant(
@@ -117,11 +118,13 @@ def grant(
     api: str,
     **sending: Any,
 ) -> None:
-    """Wrap the content key of BATCH (an id) for VIEWER (a public key, or a key of this machine).
+    """Give VIEWER access to the encrypted batch with the id BATCH.
 
-    Only the batch's author can. The node's word is taken for the viewer's encryption key: ask your own. What
-    was granted cannot be taken back, since a viewer may keep the key. After --until, `view open` and `view show` no
-    longer take the grant.
+    VIEWER is a public key, or the name of one of your keys. Only the batch's author can grant access. The
+    command relies on the node for the viewer's encryption key, so use your own node.
+
+    A grant cannot be taken back, because the viewer may keep the content key. After --until, `view open` and
+    `view show` refuse the grant.
     """
     from ...consensus.kinds import Kind
     from ...node.client.base.access import ask_node
@@ -164,7 +167,7 @@ def grant(
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     required=True,
     metavar="FILE",
-    help="The viewer's key, as `view key` made it.",
+    help="The viewer's key, from `view key`.",
 )
 @OUT
 @passphrase_file_option
@@ -181,7 +184,7 @@ def open_grant(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Take the content key out of GRANT, the id of a view grant, and write it to a file."""
+    """Decrypt the content key in the view grant with the id GRANT, and save it to a file."""
     from ...node.client.base.access import ask_node
     from ...node.client.viewing import find_grant
     from ...node.keys import view_keys
@@ -217,23 +220,23 @@ def open_grant(
     cls=LongNameOption,
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
-    help="The viewer's key, as `view key` made it.",
+    help="The viewer's key, from `view key`.",
 )
 @click.option(
     "--content-key",
     cls=LongNameOption,
     type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
-    help="Instead: the batch's content key, as `view open` wrote it.",
+    help="Decrypt with the batch's content key, from `view open`.",
 )
-@click.option("--key", metavar="NAME", help="Instead: the ledger key that registered the batch.")
+@click.option("--key", metavar="NAME", help="Decrypt with the key that registered the batch.")
 @click.option(
     "--out",
     cls=LongNameOption,
     type=click.Path(path_type=Path, file_okay=False),
     required=True,
     metavar="FOLDER",
-    help="Where the images go; files that are there stay as they are.",
+    help="Folder for the images. Existing files are not overwritten.",
 )
 @passphrase_file_option
 @api_option
@@ -251,10 +254,10 @@ def show(
     data_dir: DataDir,
     as_json: bool,
 ) -> None:
-    """Open the images of a private batch that was submitted with --encrypt.
+    """Decrypt the images of a batch that was submitted with --encrypt.
 
-    Names a BATCH by its id, or one IMAGE of it by its hash or as a file. Each image is checked against its record on
-    the chain.
+    Name a BATCH by its id, or one IMAGE by its hash or file. Each image is checked against its record on the
+    chain.
     """
     from ...node.client.base.access import ask_node
     from ..common.opened_images import fetch_images

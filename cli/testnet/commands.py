@@ -56,10 +56,10 @@ dir_option = click.option(
 
 @click.group()
 def testnet() -> None:
-    """Run a network of several nodes on this machine.
+    """Run a test network of several nodes on this machine.
 
-    Real processes with real keys, blocks about every second, and no value outside this machine. Nodes are on
-    loopback, for any user; with `up --namespaces`, for root, each is on a host of its own.
+    The nodes are real processes with throw-away keys, and blocks come about once a second. They listen on
+    loopback. As root, you can give each its own network namespace with `up --namespaces`.
     """
 
 
@@ -74,29 +74,29 @@ def testnet() -> None:
 @click.option(
     "--nodes", type=click.IntRange(1, MAX_NODES), default=4, show_default=True, help="Number of nodes."
 )
-@click.option("--mine", is_flag=True, help="Let the first node seal blocks: --miners 1.")
+@click.option("--mine", is_flag=True, help="Let the first node mine. The same as --miners 1.")
 @click.option(
     "--miners",
     type=click.IntRange(0, MAX_NODES),
     default=0,
     show_default=True,
-    help="Let the first nodes seal blocks, each with a key of its own.",
+    help="Number of nodes that mine, each with its own key.",
 )
 @click.option(
     "--topology",
     type=click.Choice([str(item) for item in Topology]),
     default=str(Topology.GOSSIP),
     show_default=True,
-    help="Who connects to whom. With gossip the nodes find each other; the others are fixed.",
+    help="How the nodes are connected. With gossip they discover each other. The other layouts are fixed.",
 )
 @click.option(
     "--degree",
     type=click.IntRange(1, MAX_NODES),
     default=DEFAULT_DEGREE,
     show_default=True,
-    help="Links of a node on average, for --topology random.",
+    help="Average number of connections per node, for --topology random.",
 )
-@click.option("--seed", type=int, default=0, show_default=True, help="Decides --topology random.")
+@click.option("--seed", type=int, default=0, show_default=True, help="Seed for --topology random.")
 @click.option(
     "--namespaces",
     is_flag=True,
@@ -105,9 +105,11 @@ def testnet() -> None:
 @click.option(
     "--scenario",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="TOML file of what happens to the nodes, step by step, once all are up (docs/testnet.md).",
+    help="TOML file with faults to apply, step by step, once all nodes are running (docs/testnet.md).",
 )
-@click.option("--keep", is_flag=True, help="Leave the nodes running and return; end them with down.")
+@click.option(
+    "--keep", is_flag=True, help="Return and leave the nodes running. Stop them with `testnet down`."
+)
 @dir_option
 @json_option
 def up(
@@ -124,9 +126,10 @@ def up(
     root: Path,
     as_json: bool,
 ) -> None:
-    """Found a network, start its nodes and run them until Ctrl-C.
+    """Create a test network, and run its nodes until Ctrl-C.
 
-    Ctrl-C ends the nodes and removes everything, and so does the end of this command by anything else.
+    When the command ends, for whatever reason, the nodes stop and their files are removed. Use --keep to
+    leave them running.
     """
     from .network import TrialNetwork
     from .scenario import read_scenario
@@ -218,10 +221,11 @@ def _take(network: TrialNetwork, step: Step) -> None:
 @click.argument("groups", nargs=-1, required=True, metavar="NAME,NAME… …")
 @dir_option
 def partition(*, groups: Sequence[str], root: Path) -> None:
-    """Divide the network: nodes of different groups do not reach each other.
+    """Split the network into groups that cannot reach each other.
 
-    Each argument is one group; nodes that none names are one more. It replaces an earlier partition. On loopback
-    nodes ban each other; with --namespaces their packets are dropped, and connections only time out.
+    Each argument is one group, and the nodes that you do not name form another. This replaces any earlier
+    partition. On loopback, the nodes ban each other. With --namespaces, their packets are dropped and the
+    connections time out.
     """
     from .network import TrialNetwork
     from .scenario import check_groups, check_names
@@ -248,7 +252,7 @@ def heal(*, root: Path) -> None:
 @click.argument("names", nargs=-1, required=True, metavar="NAME…")
 @dir_option
 def kill(*, names: Sequence[str], root: Path) -> None:
-    """SIGKILL nodes, as a power cut would; 'testnet restart' starts them again."""
+    """Kill nodes with SIGKILL, as a crash would. `testnet restart` starts them again."""
     network = _naming(root, names)
     for name in names:
         network.kill(name)
@@ -259,7 +263,7 @@ def kill(*, names: Sequence[str], root: Path) -> None:
 @click.argument("names", nargs=-1, required=True, metavar="NAME…")
 @dir_option
 def restart(*, names: Sequence[str], root: Path) -> None:
-    """Start nodes again, at the same addresses; those that run are ended in order first."""
+    """Start nodes again at the same addresses. Running ones are shut down first."""
     network = _naming(root, names)
     with uninterrupted():
         network.restart(names)
@@ -279,7 +283,7 @@ def _naming(root: Path, names: Sequence[str]) -> TrialNetwork:
 @dir_option
 @json_option
 def status(*, root: Path, as_json: bool) -> None:
-    """Print the nodes and their tips; exit code 2 when one does not run."""
+    """Print the nodes and their tips. The exit code is 2 if one is not running."""
     from .network import TrialNetwork
 
     network = TrialNetwork.open(root)
@@ -297,7 +301,7 @@ def status(*, root: Path, as_json: bool) -> None:
 @testnet.command(epilog=examples("facechain testnet down"))
 @dir_option
 def down(*, root: Path) -> None:
-    """End all nodes and remove everything that belongs to the network."""
+    """Stop all nodes and remove the network's files."""
     from .network import TrialNetwork
 
     _take_down(TrialNetwork.open(root))
