@@ -117,7 +117,7 @@ def _forget_when_erased(context: ApiContext, application: web.Application) -> No
 
 
 class ApiServer:
-    """See the module's text."""
+    """Serves the API and the explorer while it is entered as an async context manager."""
 
     def __init__(self, node: NodePort, config: ApiConfig) -> None:
         self._node = node

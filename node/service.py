@@ -103,7 +103,7 @@ class SystemClock:
 
 
 class Node:
-    """See the module's text. Built with :meth:`open`, then `run` until the stop event is set."""
+    """A running node with all its parts. Built with :meth:`open`, then `run` until the stop event is set."""
 
     def __init__(
         self,

@@ -194,7 +194,7 @@ class Counts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """See the module's text. ``blocks[0]`` holds the batch; ``statements`` are about it."""
+    """The evidence for one registered image. ``blocks[0]`` holds the batch; ``statements`` are about it."""
 
     genesis: bytes
     """Encoded genesis, signatures included."""

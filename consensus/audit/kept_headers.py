@@ -27,7 +27,7 @@ _PREFIX_BYTES: Final = len(MAGIC) + 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptHeaders:
-    """See the module's text."""
+    """The newest headers of a light client, from which it can continue."""
 
     network_id: bytes
     first_time_ms: int

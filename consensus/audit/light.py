@@ -138,7 +138,7 @@ class TrustedStart:
 
 
 class LightClient:
-    """See the module's text. Start with :meth:`from_genesis` or :meth:`from_trusted`."""
+    """Follows the best chain of headers that producers signed. Start with :meth:`from_genesis` or :meth:`from_trusted`."""
 
     def __init__(
         self,

@@ -160,7 +160,7 @@ class _Candidate:
 
 
 class FaceSearch:
-    """A detector; see the module."""
+    """A detector."""
 
     def __init__(self, network: Network, *, name: str) -> None:
         self.network = network

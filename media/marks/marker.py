@@ -68,7 +68,7 @@ class MarkedFile:
 
 
 class Marker:
-    """See the module. It can be called as a function from an unmarked file to a marked one."""
+    """Marks images as synthetic in the name of one signer. It can be called as a function from an unmarked file to a marked one."""
 
     def __init__(
         self, signer: Signer, origin: Origin, watermarks: Watermarks = OWN, options: MarkOptions | None = None

@@ -41,7 +41,7 @@ def votes_among(statements: Iterable[Statement]) -> list[Statement]:
 
 
 class Votes:
-    """See the module's text."""
+    """The newest checkpoint votes of each administrator, and the highest block with a quorum."""
 
     def __init__(self, quorum: int, network_id: bytes) -> None:
         """Begin with none."""

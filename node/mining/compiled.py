@@ -36,7 +36,7 @@ def best_form(triple: str, features: Mapping[str, bool]) -> Form:
 
 
 class CompiledSearch(FirstWordSearch):
-    """See the module."""
+    """Searches for nonces with machine code that LLVM compiles for this processor."""
 
     def __init__(self, form: Form | None = None) -> None:
         """Compile, which takes a third of a second; by default the form that is best here.

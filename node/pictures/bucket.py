@@ -32,7 +32,7 @@ class _NoSuchKey(Exception):
 
 
 class Bucket:
-    """See the module's text. Endpoint and credentials come from the usual `AWS_*` variables and files."""
+    """Objects under one S3 prefix. Endpoint and credentials come from the usual `AWS_*` variables and files."""
 
     def __init__(self, url: str) -> None:
         """`url` is `s3://BUCKET` or `s3://BUCKET/PREFIX`."""

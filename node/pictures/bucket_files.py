@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 
 class BucketFiles:
-    """See the module's text. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
+    """Files in a bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
 
     def __init__(self, url: str, index: Path) -> None:
         """Nothing is opened yet."""

@@ -38,7 +38,7 @@ class FileState(IntEnum):
 
 
 class BucketIndex:
-    """See the module's text. The file is opened on first use; its errors are raised as OSError."""
+    """A local list of the files in a bucket. The file is opened on first use; its errors are raised as OSError."""
 
     def __init__(self, path: Path, url: str) -> None:
         """An index that was made for another URL starts again, empty."""

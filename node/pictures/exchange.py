@@ -24,7 +24,7 @@ _VERSION = BY_TYPE[GetFiles].since
 
 
 class ImageExchange:
-    """See the module's text. `run` works until it is cancelled, or ends when there is nothing to do."""
+    """Serves and fetches image files. `run` works until it is cancelled, or ends when there is nothing to do."""
 
     def __init__(
         self,

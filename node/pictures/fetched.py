@@ -27,7 +27,7 @@ SPARE_SHARE: Final = 1 / 16
 
 
 class FetchedImages:
-    """See the module's text; safe to share between threads. `count_files` comes first."""
+    """The cache of images from peers; safe to share between threads. `count_files` comes first."""
 
     def __init__(self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES) -> None:
         """Keep files in `root`; a quota of 0 keeps none."""

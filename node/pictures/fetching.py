@@ -50,7 +50,7 @@ _log = logging.getLogger(__name__)
 
 
 class ImageFetcher:
-    """See the module's text. `run` works until it is cancelled."""
+    """Fetches the registered images that this node lacks. `run` works until it is cancelled."""
 
     def __init__(
         self,

@@ -31,7 +31,7 @@ cannot ask after so many (`MAX_FILES_LISTED`): a list takes the longer, the more
 
 
 class HashedFiles:
-    """See the module's text. Nothing is remembered: what counts is what is on the disk."""
+    """A folder of files named by their SHA-256. Nothing is remembered: what counts is what is on the disk."""
 
     def __init__(self, root: Path) -> None:
         """`root` is made when the first file comes."""

@@ -37,7 +37,7 @@ REFUSED_MAX: Final = 65_536
 
 
 class MissingImages:
-    """See the module's text."""
+    """Finds the registered images that this node lacks and may fetch."""
 
     def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
         """Compare the chain with what is in the folders."""

@@ -48,7 +48,7 @@ _log = logging.getLogger(__name__)
 
 
 class ImageServer:
-    """See the module's text."""
+    """Answers peers' requests for images, within a rate limit for each peer."""
 
     def __init__(self, folders: ImageFolders | None, block: Callable[[bytes], Block | None]) -> None:
         """`block` reads a block whose body is here, in any thread; without folders there are no images."""

@@ -20,7 +20,7 @@ from .hashed_files import FOLDER_MODE, HashedFiles
 
 
 class UploadedFiles(HashedFiles):
-    """See the module's text. `open` comes before the totals are read."""
+    """The files that were uploaded to this node. `open` comes before the totals are read."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
         """Nothing is opened yet."""

@@ -35,7 +35,7 @@ class _Rest:
 
 
 class FileAgenda:
-    """See the module's text. Times are monotonic seconds."""
+    """Schedules the blocks whose images are fetched next. Times are monotonic seconds."""
 
     def __init__(self) -> None:
         """Start with nothing to do."""

@@ -153,7 +153,7 @@ class _Peer:
 
 
 class FileFetch:
-    """See the module's text. Driven by `on_*` calls with a monotonic clock in seconds."""
+    """Decides which peer to ask for which file. Driven by `on_*` calls with a monotonic clock in seconds."""
 
     def __init__(
         self, clocks: Mapping[PeerId, AnswerClock] | None = None, limits: FetchLimits = DEFAULT_LIMITS

@@ -36,7 +36,7 @@ class Behind:
 
 
 def how_far_behind(tip: HeaderNode, paths: ChainPaths, peers: Iterable[SyncPeer]) -> Behind:
-    """Look at every peer's chain; see the module's text."""
+    """Return how far the tip is behind the best chain that a peer has shown."""
     states = tuple(peers)
     shown = [(state.stalls == 0, paths.goal(state), state) for state in states if paths.can_follow(state)]
     looked_at = (state.presync.height for state in states if state.presync is not None)

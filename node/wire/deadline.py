@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 
 class Deadline:
-    """See the module's text. Needs a running loop; `close` it in the end."""
+    """A time limit that is cheap to restart. Needs a running loop; `close` it in the end."""
 
     __slots__ = ("_due", "_loop", "_on_due", "_seconds", "_timer")
 

@@ -13,7 +13,7 @@ from .address_groups import network_group
 
 
 class PendingSockets:
-    """See the module's text. Tickets are numbers in the order of arrival."""
+    """Limits the connections that have not finished their handshake. Tickets are numbers in the order of arrival."""
 
     def __init__(self, *, total: int, per_source: int) -> None:
         """At most `total` places, of which one source group has `per_source` at most."""

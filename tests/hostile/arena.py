@@ -171,7 +171,7 @@ class Mirror:
 
 
 class Arena:
-    """See the module's text. An async context manager; `restart` puts another victim in the first one's place."""
+    """A victim node and two honest peers. An async context manager; `restart` puts another victim in the first one's place."""
 
     def __init__(
         self, root: Path, *, seed_number: int, defences: Sequence[str] = (), is_long: bool = False

@@ -35,7 +35,7 @@ class Violation(Exception):
 
 
 class Scheduler:
-    """See the module's text. Times are seconds since the start of the run."""
+    """Runs events in the order of virtual time. Times are seconds since the start of the run."""
 
     def __init__(self, seed: int, sink: TextIO | None = None) -> None:
         """Draw from `seed`; every line of the trace also goes to `sink`."""

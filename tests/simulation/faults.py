@@ -34,7 +34,7 @@ class Cut:
 
 
 class Faults:
-    """See the module's text."""
+    """Starts and ends the faults of a run."""
 
     def __init__(self, world: World) -> None:
         self._world = world

@@ -42,7 +42,7 @@ JUDGE_SECONDS: Final = 120.0
 
 
 class Hostile(Host):
-    """See the module's text."""
+    """A host that tries one attack on each connection."""
 
     def __init__(self, world: World, number: int, *, mining_key: LedgerKey, author_seed: bytes) -> None:
         super().__init__(world.events, f"h{number}", (f"172.{16 + number}.0.1", 9735), _identity(number, 0))

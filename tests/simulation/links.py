@@ -184,7 +184,7 @@ class Side:
 
 
 class Network:
-    """See the module's text."""
+    """Carries frames between simulated hosts, with delays and cuts."""
 
     def __init__(self, events: Scheduler) -> None:
         self._events = events

@@ -64,7 +64,7 @@ _WRITES: Final = frozenset((Operation.PUT, Operation.COMMIT))
 
 
 class SimNode(Host):
-    """See the module's text."""
+    """A real node on a simulated host."""
 
     reads_at_once = False
 

@@ -41,7 +41,7 @@ OWN_TABLES: Final = frozenset(
 
 
 class Oracle:
-    """See the module's text."""
+    """Checks every active block with the second implementation of the rules."""
 
     def __init__(self, genesis: Genesis) -> None:
         root = Reference(genesis.encode(), KNOWN)

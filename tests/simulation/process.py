@@ -46,7 +46,7 @@ class ProcessTask(asyncio.Task[T]):
 
 
 class ProcessLoop:
-    """See the module's text. Made for one life of a host; has what tasks, futures and the node ask of a loop."""
+    """An event loop on virtual time. Made for one life of a host; has what tasks, futures and the node ask of a loop."""
 
     def __init__(self, host: Host, *, work_seconds: Callable[[object], float]) -> None:
         """`work_seconds` draws how long a job of an executor takes."""

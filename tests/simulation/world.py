@@ -143,7 +143,7 @@ class Shape:
 
 
 class World:
-    """See the module's text."""
+    """The nodes, users, attackers and faults of one run."""
 
     def __init__(self, number: int, sink: TextIO | None = None, shape: Shape | None = None) -> None:
         """Draw everything from the seed `number`, or all but the `shape`."""

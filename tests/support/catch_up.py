@@ -45,7 +45,7 @@ class ServingPeer:
 
 
 class CatchUp:
-    """See the module's text; `run` lets time pass until the node has the chain."""
+    """A node that catches up from scripted peers; `run` lets time pass until the node has the chain."""
 
     def __init__(
         self,

@@ -47,7 +47,7 @@ SETTLED_NS: Final = 2 * 10**9
 
 
 class ManifestIndex:
-    """See the module. Threads may share it."""
+    """Finds stored images by their manifest's label or ISCC. Threads may share it."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
         """`root` is the folder of images; the rows are read when somebody asks."""

@@ -128,7 +128,7 @@ class Load:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApiContext:
-    """See the module's text."""
+    """The objects that all handlers of one server share."""
 
     node: NodePort
     config: ApiConfig

@@ -139,7 +139,7 @@ def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
 
 
 class ImageQueue:
-    """The images of one key; see the module. Every method blocks."""
+    """The images of one key. Every method blocks."""
 
     def __init__(self, folder: Path, connection: sqlite3.Connection) -> None:
         self.folder = folder

@@ -35,7 +35,7 @@ class Contradiction(RefusedError):
 
 
 class Voucher:
-    """See the module's text."""
+    """Signs checkpoints with one key, and records each vote before it is sent."""
 
     def __init__(self, key: LedgerKey, network_id: bytes, file: VoteFile) -> None:
         """Take the key for good; `file` has what it said before."""

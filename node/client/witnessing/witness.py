@@ -42,7 +42,7 @@ class Report:
 
 
 class Witness:
-    """See the module's text."""
+    """Follows a node and signs a checkpoint whenever one is due."""
 
     def __init__(
         self,
