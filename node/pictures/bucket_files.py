@@ -45,8 +45,9 @@ class BucketFiles:
             return head[:size]
         data = self.bucket.read(digest, size=size if size < 0 else max(size, HEAD_BYTES))
         if data is None or (size < 0 and sha256(data) != digest):
-            if state is FileState.STORED and self.index.begin_delete((digest,)):
+            if state is FileState.STORED:
                 _log.warning("%s is missing or damaged in the image store; upload it again", digest.hex())
+                self.index.doubt(digest)  # nothing is deleted: the server may have answered wrongly
             return None
         if head is None:
             self.index.set_head(digest, data)
@@ -81,7 +82,9 @@ class BucketFiles:
         state = self.index.state(digest)
         if state is FileState.DELETING:
             self.bucket.delete(digest)
-        elif state is FileState.WRITING and self.bucket.read(digest, size=1) is not None:
-            self.index.confirm_write(digest)  # only the confirmation was lost
-            return
-        self.index.forget(digest)
+            self.index.forget(digest, state)
+        elif state is FileState.WRITING:
+            if sha256(self.bucket.read(digest) or b"") == digest:
+                self.index.confirm_write(digest)
+            else:
+                self.index.forget(digest, state)

@@ -33,7 +33,7 @@ class FileState(IntEnum):
 
     STORED = 0
     WRITING = 1
-    """A write began and was not confirmed."""
+    """A write began and was not confirmed, or a read did not return the file. The bucket has to be asked."""
     DELETING = 2
 
 
@@ -103,6 +103,14 @@ class BucketIndex:
                 database.execute("UPDATE files SET state = 0 WHERE digest = ?", (digest,))
                 self._count(digest, size)
 
+    def doubt(self, digest: bytes) -> None:
+        """Stop counting a file as stored until `confirm_write`."""
+        with self._transaction() as database:
+            if (size := self.size_of(digest)) is not None:
+                database.execute("UPDATE files SET state = 1 WHERE digest = ?", (digest,))
+                self.count -= 1
+                self.size_bytes -= size
+
     def add_listed(self, files: Iterable[tuple[bytes, int]]) -> None:
         """Record hashes and sizes from a listing. Files that are already known keep their state."""
         with self._transaction() as database:
@@ -125,9 +133,9 @@ class BucketIndex:
                     self.size_bytes -= row[1]
             return before - self.count
 
-    def forget(self, digest: bytes) -> None:
-        """Drop the entry of a file that is not stored."""
-        self._rows("DELETE FROM files WHERE digest = ? AND state != 0", digest)
+    def forget(self, digest: bytes, state: FileState) -> None:
+        """Drop the entry of a file, if it is still in that state."""
+        self._rows("DELETE FROM files WHERE digest = ? AND state = ?", digest, state)
 
     def close(self) -> None:
         """Close the file."""

@@ -148,8 +148,9 @@ def test_a_lost_or_damaged_object_can_be_uploaded_again(open_files, s3, url):
     s3.pipe_file(key(url, TWO), b"damaged")
     assert (files.get(ONE.file_hash), files.get(TWO.file_hash), files.count) == (None, None, 0)
     files.write(TWO.file_hash, TWO.data)
+    s3.pipe_file(key(url, ONE), ONE.data)  # the server had only mislaid it
     settle(files)
-    assert files.get(TWO.file_hash) == TWO.data
+    assert (files.get(ONE.file_hash), files.get(TWO.file_hash), files.count) == (ONE.data, TWO.data, 2)
 
 
 def test_a_missing_bucket_or_a_wrong_key_is_an_outage(open_files, monkeypatch, caplog):
