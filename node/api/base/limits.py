@@ -109,6 +109,9 @@ OBJECT_FREE_DISK_BYTES: Final = 512 << 20
 OBJECT_WARNING_SHARE: Final = 0.8
 """Of the space for uploads, from which the operator is warned."""
 
+TRANSFER_THREADS: Final = 8
+"""Uploads and downloads that are worked on at a time, apart from all other work: a bucket may be slow."""
+
 BUCKET_WRITES_AT_ONCE: Final = 8
 """Files of one request that are on their way to a bucket."""
 

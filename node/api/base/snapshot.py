@@ -25,7 +25,7 @@ from ...chain.state import ChainState
 from ...proofs.file_states import FileStates
 from ...proofs.open_batches import OpenBatches
 from .grouped_reads import GroupedReads
-from .limits import BLOCK_COUNTS_KEPT, READER_THREADS
+from .limits import BLOCK_COUNTS_KEPT, READER_THREADS, TRANSFER_THREADS
 
 T = TypeVar("T")
 
@@ -128,6 +128,7 @@ class SnapshotReader:
         self._hashes = HashIndex()
         self._files = FileStates()
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
+        self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
         self._looks = GroupedReads(self._quick, self._look_all)
         self._tip = chain.tree.tip
@@ -156,6 +157,10 @@ class SnapshotReader:
     async def run(self, work: Callable[[], T]) -> T:
         """Run blocking work (files, decoding of images) in the same threads."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
+
+    async def transfer(self, work: Callable[[], T]) -> T:
+        """Store or fetch image files in threads of their own, so that a slow bucket delays no view."""
+        return await asyncio.get_running_loop().run_in_executor(self._transfers, work)
 
     def _compute(self, compute: Callable[[Snapshot], T]) -> T:
         with self._snapshot(is_quick=False) as snapshot:
@@ -190,6 +195,7 @@ class SnapshotReader:
     def close(self) -> None:
         """Wait for reads under way and end the threads."""
         self._quick.shutdown()
+        self._transfers.shutdown(cancel_futures=True)
         self._executor.shutdown()
 
 

@@ -6,7 +6,6 @@ goes on where it stopped: with what is still missing.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Final
 
@@ -59,7 +58,7 @@ async def post_objects(request: web.Request) -> web.Response:
             accepted, refusal = await context.reader.view(
                 lambda snapshot: _accept(Acceptance(snapshot, waiting), files)
             )
-            kept = await asyncio.to_thread(objects.keep_all, accepted)
+            kept = await context.reader.transfer(lambda: objects.keep_all(accepted))
     except ConsensusError as error:
         raise problem_of(error) from error
     except OSError as error:

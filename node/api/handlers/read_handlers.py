@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -315,7 +314,7 @@ async def get_object(request: web.Request) -> web.Response:
     digest = path_hash(request, "hash")
     context = context_of(request)
     objects = context.objects
-    data = None if objects is None else await asyncio.to_thread(objects.get, digest)
+    data = None if objects is None else await context.reader.transfer(lambda: objects.get(digest))
     if data is None:
         raise ApiProblem(
             404,

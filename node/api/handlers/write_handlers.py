@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Sequence
 from typing import Any, Final
@@ -214,7 +213,7 @@ async def put_object(request: web.Request) -> web.Response:
 
     await context.reader.view(check)
     try:
-        created = await asyncio.to_thread(objects.put, digest, data)
+        created = await context.reader.transfer(lambda: objects.put(digest, data))
     except ConsensusError as error:
         raise problem_of(error) from error
     except OSError as error:

@@ -304,7 +304,10 @@ def _refusal(request: str, status: int, headers: Mapping[str, str], content: byt
         return NotFoundError(f"{code}: {message}")
     seconds = _retry_after(status, headers)
     if status == _UNAVAILABLE:
-        return NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
+        busy = NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
+        if code == "storage-unavailable":  # the node itself is well, and its message says what to do
+            busy.advice = None
+        return busy
     return NodeRefused(code, message, retry_after_seconds=seconds)
 
 

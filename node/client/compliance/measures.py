@@ -145,11 +145,12 @@ def _earlier_marks(batch: Batch) -> Measure:
     lost = sum(item.has_lost_marks for item in images)
     state, by = _share(len(images) - lost, batch, "have no earlier manifest missing or changed")
     if images:
+        by += f" Images with an earlier manifest: {sum(item.has_earlier_marks for item in images)}. "
         compared = sum(item.has_original for item in images)
-        by += f" {sum(item.has_earlier_marks for item in images)} carry one. " + (
-            f"{compared} were compared with their originals."
+        by += (
+            f"Compared with their originals: {compared}."
             if compared
-            else "One that was removed before marking shows only with --originals."
+            else "To find manifests that were removed before marking, give --originals."
         )
     return Measure(
         number="1.2", name="earlier marks are kept", state=state, by=by, command="facechain read IMAGE --json"
