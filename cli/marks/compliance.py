@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Tell which measures of the EU's Code of Practice hold for a batch.",
     epilog=examples(
         "facechain compliance 3f7a…c2",
         "facechain compliance 3f7a…c2 --images batch/ --trust root.pem --json",

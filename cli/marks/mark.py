@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 @click.command(
     cls=WatermarkCommand,
-    short_help="Write copies of pictures with a signed mark that they are synthetic.",
     epilog=examples(
         "facechain mark face.png --out marked/",
         "facechain mark faces/ --out marked/ --author alice --model sdxl --model-version 1.0",

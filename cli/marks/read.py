@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Tell what the marks in a picture say, whoever set them.",
     epilog=examples(
         "facechain read face.png",
         "facechain read downloads/",

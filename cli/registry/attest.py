@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Say on the chain that an image was reproduced.",
     epilog=examples(
         "facechain attest face.png --key alice --wait 1",
         "facechain attest face.png --checkpoint run/ --note 'torch 2.5, cpu' --key alice",

@@ -33,7 +33,6 @@ _RENDERED: Final = {
 
 
 @click.command(
-    short_help="Trace an image or a hash to its origin.",
     epilog=examples(
         "facechain audit face.png",
         "facechain audit 3f7a…c2 --json",

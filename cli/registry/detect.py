@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Tell whether images are marked or registered as AI-generated.",
     epilog=examples(
         "facechain detect photo.jpg",
         "facechain detect downloads/ --json",

@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Delete the files of an image or a batch on all nodes.",
     epilog=examples("facechain erase image.png --key alice --wait 1", "facechain erase 9d3e…01 --key admin"),
 )
 @click.argument("target", metavar="IMAGE|HASH|BATCH")

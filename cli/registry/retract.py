@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Withdraw a batch, one image of it, or a stage.",
     epilog=examples(
         "facechain retract image.png --reason 'shows a person' --key alice --wait 1",
         "facechain retract 9d3e…01 --reason 'the model leaked its training data' --key alice",

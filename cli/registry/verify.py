@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Check a proof file without a node.",
     epilog=examples(
         "facechain verify face.png face.fcproof --network genesis.json",
         "facechain verify face.png face.fcproof --headers chain.fcheaders --json",
