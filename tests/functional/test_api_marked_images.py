@@ -130,7 +130,11 @@ def test_an_image_marked_with_curl_is_found_on_another_node_and_served_by_none(
     copy = output(capsys, "detect", str(tmp_path / "copy.jpg"), *there, code=2)
     assert copy["registration"]["file_hash"] == file_hash
     found_by = {item["layer"] for item in copy["layers"] if item["result"] == "altered"}
-    assert found_by == {"watermark", "look"}
+    assert (found_by, copy["confirmed"]) == ({"watermark", "look"}, False)
+    upload = partial(ask, f"{testnet['near']}/v1/detect", None, (tmp_path / "copy.jpg").read_bytes())
+    wait_until(
+        lambda: json.loads(upload()[1])["confirmed"], seconds=120, what="the marking node confirms the match"
+    )
     for node in testnet["nodes"]:
         assert [ask(f"{node['api']}/{path}/{file_hash}")[0] for path in ("v1/objects", "thumbnail")] == [
             404,
