@@ -151,8 +151,8 @@ class NodeConfig:
     max_image_mib: int = _setting(
         MAX_HTTP_BODY_BYTES >> 20, whole(1, IMAGE_MIB_MAX), "MiB that one uploaded image may have"
     )
-    image_store: str | None = _setting(
-        None, BUCKET, "s3://BUCKET/PREFIX for uploaded images; default: the data directory"
+    image_store: str = _setting(
+        "", BUCKET, "s3://BUCKET/PREFIX for uploaded images; empty keeps them in the data directory"
     )
     references_mib: int = _setting(
         10_240,

@@ -212,8 +212,8 @@ def _web_address(text: str) -> str:
 
 
 def _bucket(text: str) -> str:
-    """Take an S3 URL without credentials or options, since it appears in logs."""
-    if not re.fullmatch(r"s3://[A-Za-z0-9][\w.-]*(/[\w.=-]+)*/?", text, re.ASCII):
+    """Take an S3 URL without credentials or options, since it appears in logs; or nothing."""
+    if text and not re.fullmatch(r"s3://[A-Za-z0-9][\w.-]*(/[\w.=-]+)*/?", text, re.ASCII):
         raise ValueError(text)
     return text
 
