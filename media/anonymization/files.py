@@ -135,13 +135,19 @@ def _results_in(folder: Path, method: Method) -> Iterator[dict[str, Entry]]:
             raise TargetExistsError(
                 f"another process is writing to {folder}", hint="wait for it, or choose another --out"
             ) from None
-        entries = _earlier_entries(folder, method)
+        entries, file = _earlier_entries(folder, method), folder / RECORD_FILE
+        if (
+            is_new := not file.exists()
+        ):  # after a kill, it keeps `submit` from taking results for generated images
+            write_file(file, Record(method=method, images={}).encode())
         try:
             yield entries
         finally:
             if entries:
-                write_file(folder / RECORD_FILE, Record(method=method, images=entries).encode())
+                write_file(file, Record(method=method, images=entries).encode())
                 write_file(folder / SHEET_FILE, contact_sheet(entries))
+            elif is_new:
+                file.unlink()
     finally:
         os.close(descriptor)
 

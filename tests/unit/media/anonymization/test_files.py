@@ -88,12 +88,18 @@ def test_an_interrupted_run_records_its_results_and_keeps_others_out_until_then(
     def interrupt(_step, number, total):
         with pytest.raises(TargetExistsError, match="another process"):
             anonymize_files(photos, tmp_path / "out", DETECTOR)
+        assert (tmp_path / "out" / "anonymization.json").exists()  # also if the process is killed now
         if number == total:
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
         anonymize_files(photos, tmp_path / "out", DETECTOR, on_progress=interrupt)
     assert written(tmp_path / "out").keys() == {'trip/<b>"ü#.png'} | OWN
+
+
+def test_a_run_without_a_result_leaves_no_file(photos, tmp_path):
+    report = anonymize_files(photos / "cut.png", tmp_path / "out", DETECTOR)
+    assert (report.contact_sheet, written(tmp_path / "out")) == (None, {})
 
 
 def test_only_images_with_a_face_are_marked_and_one_that_cannot_be_is_not_written(photos, tmp_path):
