@@ -24,6 +24,10 @@ class HiddenPictures:
         self._folder = folder
 
     def __contains__(self, digest: bytes) -> bool:
+        return self.is_hidden_by_operator(digest)
+
+    def is_hidden_by_operator(self, digest: bytes) -> bool:
+        """Tell whether the folder names a file; a subclass may withhold others, too."""
         return self._folder is not None and os.path.exists(f"{self._folder}/{digest.hex()}")  # noqa: PTH110 - asked for each picture of a page
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:

@@ -113,6 +113,8 @@ async def test_only_the_oldest_claim_can_be_erased_or_withdrawn(tmp_path):
         for node in (first, second):
             assert [await shows(node, picture) for picture in PICTURES] == [True, False, False]
             assert await offer(node, SECOND) == 410
+        listed = json.loads((await ask(first, f"/v1/batches/{batch.id.hex()}/images"))[1])["images"]
+        assert [item["held"] for item in listed[:2]] == [True, True], "a withdrawn upload stays on disk"
         async with AsyncNodeClient(
             f"http://{second.addresses.api}", network=authors.genesis.network_id.hex()
         ) as client:

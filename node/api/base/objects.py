@@ -135,8 +135,12 @@ class ObjectFolder:
         return self._fetched.get(digest, size=size) if data is None and self._fetched is not None else data
 
     def __contains__(self, digest: bytes) -> bool:
+        return self.holds(digest) and digest not in self._hidden
+
+    def holds(self, digest: bytes) -> bool:
+        """Tell whether a file is here and not hidden by the operator. A withdrawn upload is, though it is not served."""
         is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
-        return is_here and digest not in self._hidden
+        return is_here and not self._hidden.is_hidden_by_operator(digest)
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
         """Return which of these images were uploaded, so that they stay."""

@@ -143,7 +143,7 @@ def batch_images_view(
                 "file_hash": record.file_hash.hex(),
                 "generator_index": record.generator_index,
                 "cluster": None if record.cluster == NO_CLUSTER else record.cluster,
-                "held": objects is not None and record.file_hash in objects,
+                "held": objects is not None and objects.holds(record.file_hash),
                 "result": result.value,
             }
         )
