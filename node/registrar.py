@@ -182,7 +182,7 @@ class MarkingClients:
             key=sender.key,
             certificate=certificate,
             certificate_key=key,
-            time_stamp_url=self._config.mark_time_stamp,
+            time_stamp_url=self._config.mark_time_stamp or None,
             data_dir=self._config.data_dir,
             token=sender.token,
             network=self._network_id.hex(),

@@ -193,7 +193,9 @@ class NodeConfig:
     mark_certificate_key: Path | None = _setting(
         None, PATH, "private key of that certificate, with mode 0600; default: certificate/key.pem"
     )
-    mark_time_stamp: str | None = _setting(None, URL, "RFC 3161 authority that stamps each marked image")
+    mark_time_stamp: str = _setting(
+        "", URL, "the RFC 3161 authority that time-stamps each marked image; if empty, none does"
+    )
     log_level: str = _setting(
         "info", choice("debug", "info", "warning", "error"), "the lowest level that is written to the log"
     )

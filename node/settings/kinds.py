@@ -206,7 +206,7 @@ def _origin(text: str) -> str:
 
 def _web_address(text: str) -> str:
     parts = urlsplit(text)
-    if parts.scheme not in {"http", "https"} or not parts.hostname:
+    if text and (parts.scheme not in {"http", "https"} or not parts.hostname):
         raise ValueError(text)
     return text
 

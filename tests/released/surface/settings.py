@@ -14,8 +14,6 @@ from released.surface.commands import find_command
 from released.surface.losses import PACKAGE, Entries, Losses
 
 FREE_DEFAULTS = {"data_dir", "wire_version"}  # the user's own, and the newest that a release knows
-SAMPLE_VALUES = ("127.0.0.1:1", "name", 1, "s3://bucket", "https://host.example")
-"""A setting without a default is recorded with the first of these that it accepts."""
 
 
 def print_config(line: str = "") -> str | None:
@@ -33,7 +31,7 @@ def read_config() -> Entries:
     printed, found = print_config() or "", {}
     defaults = {key: value for key, value in tomllib.loads(printed).items() if key not in FREE_DEFAULTS}
     for key in re.findall(r"^(?:# )?(\w+) =", printed, re.MULTILINE):
-        values = [defaults[key]] if key in defaults else SAMPLE_VALUES
+        values = [defaults[key]] if key in defaults else ["127.0.0.1:1", "name", 1]
         lines = (f"{key} = {json.dumps(value)}" for value in values)
         found[key] = {"default": defaults.get(key), "line": next(filter(print_config, lines))}
     return found
