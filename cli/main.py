@@ -161,6 +161,11 @@ COMMANDS: Final = {
     "train": Entry(
         section=_PRODUCER, target="cli.production.train:train", summary="Train a generator on real faces."
     ),
+    "train-anonymizer": Entry(
+        section=_PRODUCER,
+        target="cli.production.train_anonymizer:train_anonymizer",
+        summary="Train the networks that replace faces in photographs.",
+    ),
     "evaluate": Entry(
         section=_PRODUCER,
         target="cli.production.evaluate:evaluate",

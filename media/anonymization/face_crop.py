@@ -69,6 +69,11 @@ def scaled(values: Floats) -> Floats:
     return np.asarray((values - _TYPICAL) / _SPREAD, dtype=np.float32)
 
 
+def mirrored(values: Floats) -> Floats:
+    """The steering values (N, 10) of the mirror images."""
+    return values * np.array([-1 if name in {"yaw", "light"} else 1 for name in VALUES], dtype=np.float32)
+
+
 def read_estimates(estimates: Floats) -> Floats:
     """Steering values (N, 10) from the probe's output, which is scaled values and, for the attributes, logits."""
     values = np.asarray(estimates * _SPREAD + _TYPICAL, dtype=np.float32)
@@ -93,7 +98,7 @@ def to_planes(crops: Crops) -> Floats:
 
 def to_pixels(planes: Floats) -> Crops:
     """The inverse of `to_planes`."""
-    return np.rint((np.clip(planes, -1, 1) + 1) * 127.5).astype(np.uint8).transpose(0, 2, 3, 1)
+    return np.asarray(np.rint((np.clip(planes, -1, 1) + 1) * 127.5), dtype=np.uint8).transpose(0, 2, 3, 1)
 
 
 def painter_inputs(crops: Crops, values: Floats) -> dict[str, Floats]:

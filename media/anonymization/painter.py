@@ -28,6 +28,7 @@ from .face_crop import (
     Floats,
     enlarged,
     measure_tone,
+    mirrored,
     painter_inputs,
     read_estimates,
     rounded,
@@ -46,6 +47,8 @@ CODE: Final = 32
 """Random numbers that choose the new face."""
 CODE_SPREAD: Final = 0.9
 """Below 1, the spread of training, because the rarest codes give the oddest faces."""
+EMPHASIS: Final = {"smile": 1.4, "male": 1.6, "older": 1.5}
+"""How far beyond its training range each attribute is asked for. Without that, faces drift to young and neutral."""
 NEAREST_BACKDROPS: Final = 4
 _HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
 
@@ -82,10 +85,8 @@ class FacePainter:
     def describe(self, crops: Crops, *, blind: bool = False) -> Floats:
         """The rounded steering values (N, 10) of the crops; `blind` guesses them from the pixels outside the mask."""
         _check_crops(crops)
-        estimates = np.empty((len(crops), len(VALUES)), dtype=np.float32)
-        for row, crop in zip(estimates, without_face(crops) if blind else crops, strict=True):
-            row[:] = self._run(self._probe, {"crops": to_planes(crop[None])})[0]
-        values = read_estimates(estimates)
+        seen = without_face(crops) if blind else crops
+        values: Floats = np.mean([self._estimate(seen), mirrored(self._estimate(seen[:, :, ::-1]))], axis=0)
         if not blind:
             values[:, TONE] = measure_tone(crops)
         return rounded(values)
@@ -96,7 +97,7 @@ class FacePainter:
         _check_values(values, len(crops))
         codes = np.random.default_rng(rng).normal(0, CODE_SPREAD, (len(crops), 1, CODE)).astype(np.float32)
         painted, inside = crops.copy(), MASK[WINDOW]
-        for crop, row, code in zip(painted, values, codes, strict=True):
+        for crop, row, code in zip(painted, emphasised(values), codes, strict=True):
             window = self._run(self._painter, painter_inputs(crop[None], row[None]) | {"code": code})
             crop[WINDOW][inside] = to_pixels(window)[0, inside]
         return painted
@@ -116,11 +117,26 @@ class FacePainter:
             crop[:] = np.clip(enlarged(self._backdrops[chosen]) * gain, 0, 255)
         return self.paint(crops, values, rng=rng)
 
+    def _estimate(self, crops: Crops) -> Floats:
+        estimates = np.empty((len(crops), len(VALUES)), dtype=np.float32)
+        for row, crop in zip(estimates, crops, strict=True):
+            row[:] = self._run(self._probe, {"crops": to_planes(crop[None])})[0]
+        return read_estimates(estimates)
+
     def _run(self, network: cv2.dnn.Net, inputs: dict[str, Floats]) -> Floats:
         with self._lock:
             for name, array in inputs.items():
                 network.setInput(np.ascontiguousarray(array), name)
             return np.array(network.forward(), dtype=np.float32)
+
+
+def emphasised(values: Floats) -> Floats:
+    """Steering values (N, 10) as the painting network gets them, with attributes moved away from undecided."""
+    result = values.astype(np.float32)
+    for name, factor in EMPHASIS.items():
+        leaning = 2 * values[:, VALUES.index(name)] - 1
+        result[:, VALUES.index(name)] = (1 + factor * np.sign(leaning) * np.sqrt(np.abs(leaning))) / 2
+    return result
 
 
 def _read(path: Path) -> bytes:

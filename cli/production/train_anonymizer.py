@@ -1,0 +1,77 @@
+"""`facechain train-anonymizer`: the model of `facechain anonymize`, from a data set of aligned faces."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import click
+
+from ..common.options import examples, json_option
+from ..common.output import say
+from ..common.producer_options import show
+
+
+@click.command(
+    "train-anonymizer",
+    epilog=examples(
+        "facechain train-anonymizer celeba64.zip --out model",
+        "facechain train-anonymizer celeba64.zip --out model --resume",
+        "facechain train-anonymizer faces/ --out trial --steps 1000 --probe-steps 500 --detector yunet.onnx",
+    ),
+)
+@click.argument("data", type=click.Path(exists=True, path_type=Path))
+@click.option(
+    "--out",
+    type=click.Path(file_okay=False, path_type=Path),
+    required=True,
+    help="Folder for the model and checkpoints.",
+)
+@click.option(
+    "--steps", type=click.IntRange(1), default=14_000, help="Steps of the network that paints faces."
+)
+@click.option(
+    "--probe-steps",
+    type=click.IntRange(1),
+    default=3_500,
+    help="Steps of the network that estimates pose and attributes.",
+)
+@click.option(
+    "--seed", type=click.IntRange(0, 2**63 - 1), default=0, help="Decides initial weights, order and noise."
+)
+@click.option(
+    "--resume", is_flag=True, help="Continue from the newest checkpoint in --out; repeat the other options."
+)
+@click.option(
+    "--detector",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="YuNet's file, which labels each face's pose. [default: from huggingface.co]",
+)
+@json_option
+def train_anonymizer(
+    *,
+    data: Path,
+    out: Path,
+    steps: int,
+    probe_steps: int,
+    seed: int,
+    resume: bool,
+    detector: Path | None,
+    as_json: bool,
+) -> None:
+    """Train the networks that replace faces in photographs.
+
+    DATA is a folder or zip of face crops that are aligned like CelebA's. Its labels.csv has the columns file and identity,
+    and 0 or 1 in Smiling, Male, Eyeglasses and Young for at least some faces. The default run takes about an hour on one
+    core and needs the extra 'onnx'. Every 500 steps it writes a checkpoint, and then samples.png shows the progress.
+    """
+    from ...gan.anonymizer import runs
+    from ...media.anonymization import open_detector
+
+    def progress(done: int, losses: Mapping[str, float]) -> None:
+        figures = ", ".join(f"{name} {loss:.3f}" for name, loss in losses.items())
+        say(f"step {done:,} of {probe_steps + steps:,}; losses: {figures}")
+
+    network = open_detector(detector).network
+    record = runs.train_anonymizer(
+        data, out, network, steps=steps, probe_steps=probe_steps, seed=seed, resume=resume, progress=progress
+    )
+    show(record, as_json=as_json)
