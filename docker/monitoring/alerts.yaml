@@ -40,7 +40,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw a heavier chain that leaves its own far below the tip"
-          action: "docs/operations.md, section A deep reorganisation"
+          action: "docs/troubleshooting.md, sections A deep reorganisation and A refused fork"
       - alert: FacechainClockWrong
         expr: facechain_clock_wrong == 1
         for: 5m

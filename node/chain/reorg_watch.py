@@ -4,7 +4,7 @@ A deep one: many confirmed blocks went off the chain, so what they sealed was pr
 hash rate than the network thought, or the network was split. And one that is refused: a chain with more work, or with a
 quorum's votes, that leaves this node's chain below a checkpoint or deeper than `max_reorg`. The rest of the network may
 be there.
-Owns counts since the start and the last alarm; what to do is the operator's decision (docs/operations.md).
+Owns counts since the start and the last alarm; what to do is the operator's decision (docs/troubleshooting.md).
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ class ReorgWatch:
         if reason == DEEP:
             _log.critical(
                 "deep reorganisation: %d blocks above height %d went off the chain; tip was %s, is %s; see "
-                "docs/operations.md, 'A deep reorganisation'",
+                "docs/troubleshooting.md, 'A deep reorganisation'",
                 depth,
                 fork_height,
                 left.hex(),
@@ -141,7 +141,7 @@ class ReorgWatch:
         else:
             _log.critical(
                 "a chain that others may follow is refused: it leaves this chain at height %d, %d blocks below the tip; "
-                "tip is %s, theirs %s; see docs/operations.md, 'A deep reorganisation'",
+                "tip is %s, theirs %s; see docs/troubleshooting.md, 'A refused fork'",
                 fork_height,
                 depth,
                 left.hex(),

@@ -146,5 +146,5 @@ def _checked(board: Checkpoints, height: int, votes: Votes) -> bytes:
         f"block {vote.height}",
         expected=f"{vote.hash.hex()}, for which this key vouched",
         got=f"a tip at {board.height}" if here is None else here.hex(),
-        advice="see docs/operations.md, 'Checkpoints'",
+        advice="see docs/checkpoints.md",
     )
