@@ -1,13 +1,13 @@
 """What one call of `MarkingClient.mark` costs a service and a node; prints a JSON line.
 
-Run: PYTHONPATH=tests python tests/bench/bench_mark.py [--images 10000] [--samples FOLDER]
+Run: PYTHONPATH=tests python tests/bench/bench_mark.py [--only speed|growth] [--images 10000] [--samples FOLDER]
 
 Speed: processor time of this process, on one thread, from a PIL image of 1024x1024 to a marked file with its registration
 on disk. The peer is the DWT-DCT mark of invisible-watermark, Pillow's default encoder and a signature by c2pa-python, without
 a thumbnail. The two take turns on the same images, and a ratio is that of their sums. The images are enlarged photographs
 with grain, which compress like generated ones; `--samples` takes those of a folder instead.
 
-Growth: a real node gets images of 256x256, 100 in a block and 5 of them watermarked.
+Growth: a real node gets images of 32x32, 100 in a block. They are too small for a watermark, which changes no record.
 `chain_bytes_per_image` is what its store grows by, on disk.
 Memory and outbox of the client are taken after a tenth of the images and after all.
 """
@@ -31,10 +31,7 @@ from typing import Any, Final
 import c2pa
 import cv2
 import numpy as np
-from imwatermark import WatermarkEncoder
-from matplotlib.cbook import get_sample_data
 from PIL import Image, ImageOps
-from sklearn.datasets import load_sample_images
 
 from facechain.media.marks.source_field import TRAINED
 from facechain.node.client import MarkingClient, NodeClient
@@ -48,14 +45,15 @@ SIDE: Final = 1_024
 GRAIN: Final = (1.0, 2.0, 3.0, 4.0)
 """Standard deviations, in levels. Each photograph is taken once with each."""
 BLOCK_IMAGES: Final = 100
-BLOCK_WATERMARKS: Final = 5
-"""A watermark takes most of the time, and changes nothing in the size of a record."""
 SPACING_MS: Final = 60_000
 MODEL: Final = "bench"
 
 
 def photographs() -> Iterator[Image.Image]:
     """Yield squares of the sample photographs of scikit-learn and matplotlib."""
+    from matplotlib.cbook import get_sample_data
+    from sklearn.datasets import load_sample_images
+
     with get_sample_data("grace_hopper.jpg") as file:
         sources = [Image.open(file).convert("RGB"), *map(Image.fromarray, load_sample_images().images)]
     draw = np.random.default_rng(1)
@@ -80,6 +78,8 @@ class Peer:
     """What a service would put together by itself."""
 
     def __init__(self) -> None:
+        from imwatermark import WatermarkEncoder  # loads torch, so not before memory is measured
+
         self._encoder = WatermarkEncoder(bytes(range(8)))
         self._signer = c2pa.Signer.from_info(
             c2pa.C2paSignerInfo("es256", chain().certificates, chain().key, None)
@@ -135,14 +135,14 @@ def disk_bytes(folder: Path) -> int:
 
 def growth(client: MarkingClient, options: dict[str, Any], store: Path, images: int) -> dict[str, Any]:
     """Register images block by block."""
-    image, blocks = picture_of(make_portrait(256)), images // BLOCK_IMAGES
+    image, blocks = picture_of(make_portrait(32)), images // BLOCK_IMAGES
     memory, outbox, draw = {}, {}, np.random.default_rng(1)
     with NodeClient(options["address"]) as node:
         before, height = disk_bytes(store), node.status().height
         for block in range(1, blocks + 1):
-            for number in range(BLOCK_IMAGES):
+            for _ in range(BLOCK_IMAGES):
                 image.paste(Image.frombytes("RGB", (8, 8), draw.bytes(192)))
-                marked = client.mark(image, MODEL, format="jpeg", watermark=number < BLOCK_WATERMARKS)
+                marked = client.mark(image, MODEL, watermark=False)
             client.flush(wait=1)
             if block in {blocks // 10, blocks}:
                 memory[block * BLOCK_IMAGES] = round(resident_kib()["RssAnon"] / 1_024, 1)
@@ -161,20 +161,24 @@ def growth(client: MarkingClient, options: dict[str, Any], store: Path, images: 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--images", type=int, default=10_000, help="for the growth; 0 leaves it out")
+    parser.add_argument("--images", type=int, default=10_000, help="for the growth")
+    parser.add_argument("--only", choices=("speed", "growth"))
     parser.add_argument("--samples", type=Path, help="folder with PNGs of 1024x1024, for the speed")
     given = parser.parse_args()
     cv2.setNumThreads(1)
-    images = list(photographs() if given.samples is None else samples_in(given.samples))
-    result: dict[str, Any] = {"bench": "mark", "samples": len(images)}
+    result: dict[str, Any] = {"bench": "mark"}
     with tempfile.TemporaryDirectory(prefix="facechain-mark-") as name:
         node, options = service_node(Path(name), spacing_ms=SPACING_MS)
         with node, MarkingClient(**options) as client:
-            for form in ("jpeg", "png"):
-                result |= speed(client, images, form)
-            images.clear()
-            if given.images >= BLOCK_IMAGES:
+            if given.only != "speed":
                 result |= growth(client, options, node.data_dir / "store", given.images)
+            if given.only != "growth":
+                images = list(photographs() if given.samples is None else samples_in(given.samples))
+                result |= {
+                    "samples": len(images),
+                    **speed(client, images, "jpeg"),
+                    **speed(client, images, "png"),
+                }
         result["synced_write_ms"] = synced_write_ms(Path(name))
     print(json.dumps(result))
 
