@@ -7,9 +7,10 @@ on disk. The peer is the DWT-DCT mark of invisible-watermark, Pillow's default e
 a thumbnail. The two take turns on the same images, and a ratio is that of their sums. The images are enlarged photographs
 with grain, which compress like generated ones; `--samples` takes those of a folder instead.
 
-Growth: a real node gets images of 32x32, 100 in a block. They are too small for a watermark, which changes no record.
-`chain_bytes_per_image` is what its store grows by, on disk.
-Memory and outbox of the client are taken after a tenth of the images and after all.
+Growth: a real node gets twice `--images` images of 32x32, 100 in a block. They are too small for a watermark, which changes no
+record. `chain_bytes_per_image` is what its store grows by on disk in the second half. `new_store_bytes_per_image` is that of
+the first half, in which a node also fills the table that holds a copy of the statements of its last 80 blocks. Memory and
+outbox of the client are taken after a tenth of `--images`, and after each half.
 """
 
 from __future__ import annotations
@@ -138,21 +139,23 @@ def growth(client: MarkingClient, options: dict[str, Any], store: Path, images: 
     image, blocks = picture_of(make_portrait(32)), images // BLOCK_IMAGES
     memory, outbox, draw = {}, {}, np.random.default_rng(1)
     with NodeClient(options["address"]) as node:
-        before, height = disk_bytes(store), node.status().height
-        for block in range(1, blocks + 1):
+        stored, height = {0: disk_bytes(store)}, node.status().height
+        for block in range(1, 2 * blocks + 1):
             for _ in range(BLOCK_IMAGES):
                 image.paste(Image.frombytes("RGB", (8, 8), draw.bytes(192)))
                 marked = client.mark(image, MODEL, watermark=False)
             client.flush(wait=1)
-            if block in {blocks // 10, blocks}:
+            if block in {blocks // 10, blocks, 2 * blocks}:
+                stored[block] = disk_bytes(store)
                 memory[block * BLOCK_IMAGES] = round(resident_kib()["RssAnon"] / 1_024, 1)
                 outbox[block * BLOCK_IMAGES] = disk_bytes(options["data_dir"]) // 1_000
         batch = client.receipt(marked).batch
         statement = node.ask(lambda api: api.statement_bytes(batch))
         return {
-            "chain_bytes_per_image": round((disk_bytes(store) - before) / (blocks * BLOCK_IMAGES)),
+            "chain_bytes_per_image": round((stored[2 * blocks] - stored[blocks]) / (blocks * BLOCK_IMAGES)),
+            "new_store_bytes_per_image": round((stored[blocks] - stored[0]) / (blocks * BLOCK_IMAGES)),
             "statement_bytes_per_image": round(len(statement) / BLOCK_IMAGES),
-            "images": blocks * BLOCK_IMAGES,
+            "images": 2 * blocks * BLOCK_IMAGES,
             "blocks": node.status().height - height,
             "rss_anon_mb": memory,
             "outbox_kb": outbox,
