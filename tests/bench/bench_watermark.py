@@ -1,8 +1,8 @@
 """What a watermark outlasts, what it does to a picture, and how long it takes to set and to read.
 
 Prints one JSON line. Run: python tests/bench/bench_watermark.py [--count N] [--side PIXELS] [--images FOLDER]. Without a
-folder of pictures, faces of the embedded generator are enlarged to `--side`. The table in docs/marks.md, section
-"Watermarks", is its output. Times are processor time, the median of all pictures.
+folder of pictures, faces of the embedded generator are enlarged to `--side`. The table in docs/watermarks.md, section
+"Which edits it survives", is its output. Times are the median processor time of all images.
 """
 
 from __future__ import annotations
