@@ -1,7 +1,7 @@
 # Two images from one file, built from the root of the repository:
 #   docker build -f docker/Dockerfile --target validator -t facechain:validator .
 #   docker build -f docker/Dockerfile --target producer  -t facechain:producer  .
-# The validator holds no torch. PIP_ARGS may name another index, for example one with a CPU-only torch.
+# The validator does not include torch. PIP_ARGS may name another index, for example one with a CPU-only torch.
 
 ARG PYTHON_IMAGE=python:3.12-slim-bookworm
 
@@ -17,7 +17,7 @@ COPY media ./media
 COPY node ./node
 COPY gan ./gan
 COPY cli ./cli
-# hadolint ignore=SC2086 # PIP_ARGS holds several words on purpose
+# hadolint ignore=SC2086 # PIP_ARGS contains several words on purpose
 RUN /opt/build/bin/pip wheel ${PIP_ARGS} --no-deps --wheel-dir /wheels .
 
 FROM build AS build-validator

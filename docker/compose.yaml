@@ -87,7 +87,7 @@ services:
     ports: ["127.0.0.1:7444:7441"]
     volumes: ["producer:/data"]
 
-  # Vouches for blocks with the administrator's key, which no node has.
+  # Signs checkpoints with the administrator's key, which no node has.
   witness:
     <<: *node
     build: *validator-build

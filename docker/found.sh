@@ -1,5 +1,5 @@
 #!/bin/sh
-# Founds a trial network: found.sh NETWORK_FOLDER NODES_FOLDER NODE… ; the last node is the producer.
+# Creates a trial network: found.sh NETWORK_FOLDER NODES_FOLDER NODE… ; the last node is the producer.
 # Makes an administrator's and a producer's key without passphrase and the genesis, once; then gives every node
 # the genesis, the last one the producer's key, and the folder `witness` the administrator's key and the first node's
 # token. Every node also gets a trial certificate, and accepts one token that signs with the producer's key. The folder
@@ -10,7 +10,7 @@ network="$1" nodes="$2"
 shift 2
 
 if [ ! -f "$network/genesis.json" ]; then
-  # A crash half way leaves no genesis, so the keys are made anew.
+  # A crash half way leaves no genesis, so the keys are made again.
   rm -rf "$network/keys"
   facechain key new admin --no-passphrase --data-dir "$network"
   facechain key new producer --no-passphrase --data-dir "$network"

@@ -38,6 +38,6 @@ def give_memory_back() -> bool:
     try:
         mallopt = ctypes.CDLL(None).mallopt
     except (AttributeError, OSError):
-        _log.debug("the C library has no mallopt: memory stays as its allocator keeps it")
+        _log.debug("the C library has no mallopt: its default allocator settings are used")
         return False
     return all(mallopt(option, value) == 1 for option, value in SETTINGS)

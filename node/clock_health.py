@@ -13,7 +13,7 @@ from typing import Final
 SETTLE_MS: Final = 60_000
 """For a clock that was set to be believed."""
 
-MEND: Final = "set this machine's clock right, for example with: timedatectl set-ntp true"
+MEND: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,24 +53,24 @@ class ClockHealth:
             return ClockTrouble(
                 reason=f"blocks of the network are {_seconds(blocks_ahead_ms)} ahead of this machine's clock, so they "
                 "have to wait",
-                cure="peers agree with this clock: the producer of those blocks has a wrong one"
+                cure="the peers agree with this clock, so the clock of those blocks' producer is wrong"
                 if alone
                 else MEND,
                 pauses_mining=peers_ahead_ms is not None and not alone,
             )
         if jump := self._jump_ms():
-            way = "forth" if jump > 0 else "back"
+            way = "forward" if jump > 0 else "back"
             return ClockTrouble(
                 reason=f"this machine's clock was set {way} by {_seconds(abs(jump))}",
-                cure=f"if that was wrong, {MEND}; otherwise it is believed after a minute",
+                cure=f"if that was wrong, {MEND}; otherwise the node accepts the new time after a minute",
                 pauses_mining=True,
             )
         ahead = tip_ms - self._wall_ms()
         if ahead > self._limit_ms:
             return ClockTrouble(
                 reason=f"the tip of the chain is {_seconds(ahead)} ahead of this machine's clock",
-                cure=f"{MEND}; if it is right, the block was sealed while a clock was ahead and others refuse it: stop "
-                "the node and take it off with: facechain db rollback",
+                cure=f"{MEND}; if the clock is right, the block has a future time and other nodes refuse it: "
+                "stop the node and remove the block with: facechain db rollback",
                 pauses_mining=True,
             )
         return None

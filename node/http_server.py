@@ -204,7 +204,7 @@ class ApiServer:
             return await open_socket(host, port, backlog=BACKLOG)
         except OSError as error:
             raise ApiListenError(
-                f"{host}:{port}: expected a free address, got {error.strerror}; choose another --api"
+                f"the API cannot listen on {host}:{port}: {error.strerror}; choose another --api"
             ) from error
 
     async def __aexit__(

@@ -107,7 +107,10 @@ class Repeats(logging.Filter):
             del self._seen[min(self._seen, key=lambda item: self._seen[item][0])]
         self._seen[kind] = now, 0
         if left_out:
-            record.msg, record.args = f"{kind[1]} (and {left_out} times more since the last such line)", ()
+            record.msg, record.args = (
+                f"{kind[1]} (repeated {left_out} more times since it was last logged)",
+                (),
+            )
         return True
 
 

@@ -80,4 +80,4 @@ def _write_run_file(path: Path, node: Node, started: asyncio.Future[Addresses]) 
     try:
         write_file(path, f"{text}\n".encode(), durability=Durability.NONE)
     except OSError as error:
-        _log.error("%s: expected a file that can be written, got %s; free disk space", path, error.strerror)
+        _log.error("cannot write to %s: %s; free disk space", path, error.strerror)

@@ -284,7 +284,7 @@ class Node:
             try:
                 await miner.run()
             except StoreError as error:
-                _log.warning("mining waits for the store: %s", error)
+                _log.warning("mining is paused until the store works again: %s", error)
 
     # What happens.
 
@@ -310,7 +310,7 @@ class Node:
             self.events.publish(ReceiptChanged(id=drop.id, receipt="refused", code=drop.code))
         if update.disconnected:
             _log.warning(
-                "reorganised: %d blocks off, %d on, tip %d %s",
+                "reorganised: %d blocks removed, %d added, tip %d %s",
                 len(update.disconnected),
                 len(update.connected),
                 tip.height,
@@ -454,7 +454,7 @@ class Node:
         )
         cure = None if found is None else found.cure
         if found is not None and cure != self._clock_trouble_said:
-            _log.warning("%s%s", found, "; mining waits" if found.pauses_mining and self.miner else "")
+            _log.warning("%s%s", found, "; mining is paused" if found.pauses_mining and self.miner else "")
         self._clock_trouble_said = cure
         return found
 

@@ -97,7 +97,7 @@ def _verified_lines(report: Verification) -> list[str]:
     lines += [f"not checked: {item}" for item in report.not_checked]
     return [
         *lines,
-        f"no damage found up to level {int(report.level)}; height {report.height}, tip {report.tip.hex()}",
+        f"no damage found up to level {int(report.level)}; height {report.height}, tip {report.tip.hex()[:16]}…",
     ]
 
 
@@ -375,7 +375,7 @@ def _hash(text: str) -> bytes:
 
     value = parse_hash(text)
     if value is None:
-        raise UsageError("--expect", expected="a block hash of 64 hexadecimal digits", got=text)
+        raise UsageError(f"--expect must be a block hash of 64 hexadecimal digits, not {text[:80]!r}")
     return value
 
 

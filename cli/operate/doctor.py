@@ -83,7 +83,7 @@ def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
     except CommandError as error:
         yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
         return
-    yield good("node", f"{user} runs, at height {status['height']}")
+    yield good("node", f"{user} is running, at height {status['height']}")
     for found, cure in troubles(status):
         yield problem("node", found, cure)
     if status.get("uploads"):
@@ -91,7 +91,11 @@ def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     for peer in peers["named"]:
         if not peer["connected"]:
-            found = f"{peer['peer']}: {peer['failures']} tries failed"
-            yield warning("peer", found, "ask its operator, or name another peer")
+            found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
+            yield warning("peer", found, "ask its operator, or add another peer")
     if not status["peers"]:
-        yield warning("peers", "none: the node hears nothing of the network", "facechain peers add HOST:PORT")
+        yield warning(
+            "peers",
+            "none, so the node receives no blocks from the network",
+            "add one with: facechain peers add HOST:PORT",
+        )

@@ -192,9 +192,7 @@ def sign(file: Path, *, key: str, passphrase_file: Path | None, data_dir: DataDi
     signer = open_key(data_dir, key, Passphrases(file=passphrase_file))
     if signer.public not in document.genesis.administrators:
         raise RefusedError(
-            f"key {key}",
-            expected=f"the key of an administrator of {file}",
-            got=f"{signer.public.hex()}, which is none's",
+            f"key {key} ({signer.public.hex()}) is not an administrator in {file}",
             advice="`facechain network show` lists the administrators",
         )
     signed = document.signed(signer)
@@ -222,10 +220,9 @@ def show(file: Path, *, as_json: bool) -> None:
     _report(document, as_json=as_json)
     if document.missing:
         raise CheckFailedError(
-            f"{file}: genesis",
-            expected="the signatures of all administrators",
-            got=f"{len(document.signatures)} of {len(document.genesis.administrators)}",
-            advice="each of the others runs: facechain network sign",
+            f"{file} is signed by only {len(document.signatures)} of {len(document.genesis.administrators)} "
+            "administrators",
+            advice="each of the others must run: facechain network sign",
         )
 
 
@@ -249,7 +246,8 @@ def _params(
         if not equals or field not in known:
             names = ", ".join(item.replace("_", "-") for item in known)
             raise UsageError(
-                "option --param", expected=f"NAME=VALUE with a name of {names}", got=repr(setting)
+                f"--param {setting[:80]!r} does not set a known parameter",
+                advice=f"write NAME=VALUE, where NAME is one of {names}",
             )
         try:
             change: dict[str, Any] = {field: parse_param(field, value.strip())}
@@ -262,10 +260,8 @@ def _params(
         raise UsageError(f"parameter {error.what}", expected=error.expected, got=error.got) from error
     if params.quorum < majority:
         raise UsageError(
-            "parameter quorum",
-            expected=f"more than half of {administrators} administrators",
-            got=params.quorum,
-            advice="with less, two halves of the network could each make another chain final",
+            f"a quorum of {params.quorum} is not more than half of {administrators} administrators",
+            advice="raise it, or two halves of the network could each make a different chain final",
         )
     return params
 
@@ -278,7 +274,7 @@ def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, 
     """Return the public keys in ascending order; UsageError when one is named twice."""
     keys = tuple(sorted(public_key(data_dir, text) for text in texts))
     if len(set(keys)) != len(keys):
-        raise UsageError(f"option {option}", expected="each key once", got="one key twice")
+        raise UsageError(f"{option} names the same key twice", advice="name each key once")
     return keys
 
 
@@ -300,7 +296,7 @@ def _lines(document: GenesisDocument) -> list[str]:
     rows: list[tuple[str, object]] = [
         ("network", genesis.name),
         ("network id", genesis.network_id.hex()),
-        ("begins with protocol", f"version {genesis.version}"),
+        ("initial protocol", f"version {genesis.version}"),
         ("time", _time(genesis.time_ms)),
         *_people(document, genesis),
     ]
@@ -312,7 +308,7 @@ def _time(time_ms: int) -> str:
     try:
         return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="milliseconds")
     except (OverflowError, ValueError):
-        return f"{time_ms} ms, beyond the calendar"
+        return f"{time_ms} ms, too large to show as a date"
 
 
 def _people(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, object]]:
@@ -327,21 +323,15 @@ def _check_named(producers: Sequence[str], out: Path | None, *, dry_run: bool) -
     """Refuse before a key is read what would fail after it."""
     if not producers:
         raise UsageError(
-            "option --producer",
-            expected="at least one key that seals blocks",
-            got="none",
-            advice="without a producer the network never has a block, and nobody can be granted the role",
+            "a network needs at least one producer to mine its blocks", advice="name a key with --producer"
         )
     if out is None and not dry_run:
-        raise UsageError("option --out", expected="a file to write", got="none", advice="or try --dry-run")
+        raise UsageError("no output file is named", advice="add --out FILE, or --dry-run to write nothing")
     if out is not None and out.exists():
         raise _taken(out)
 
 
 def _taken(path: Path) -> RefusedError:
     return RefusedError(
-        str(path),
-        expected="a name that is free",
-        got="an existing file",
-        advice="a network has one genesis for good: choose another name",
+        f"{path} already exists, and a genesis file is never overwritten", advice="choose another name"
     )

@@ -43,7 +43,7 @@ def propose(*, version: int, height: int, **sending: Any) -> None:
     Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
     that was scheduled before.
     """
-    _ask("request for an upgrade", (version, height), **sending)
+    _ask("upgrade request", (version, height), **sending)
 
 
 @upgrade.command(epilog=examples("facechain network upgrade cancel --key alice --wait 1"))
@@ -57,7 +57,7 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
 
     known = ask_node(api, data_dir, lambda client: client.upgrades())
     if known.scheduled is None:
-        raise RefusedError("upgrade", expected="a scheduled version to take back", got="none")
+        raise RefusedError("there is nothing to cancel: no protocol upgrade is scheduled")
     # The statement names the version in force, and the height of what it takes back.
     taken_back = known.block_version, known.scheduled[1]
     _ask("request to cancel", taken_back, api=api, data_dir=data_dir, **sending)
@@ -80,11 +80,11 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         version, height = known.scheduled
         scheduled = f"version {version} from block {height} on"
         if version not in known.supported:
-            scheduled += " (not known to this node: it will stop before)"
+            scheduled += " (not supported: this node will stop before that block)"
     lines = facts(
         [
             ("version of the next block", known.block_version),
-            ("versions that the node knows", ", ".join(map(str, known.supported))),
+            ("supported versions", ", ".join(map(str, known.supported))),
             ("scheduled", scheduled),
         ]
     )

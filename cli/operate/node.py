@@ -118,10 +118,9 @@ def _genesis(config: NodeConfig) -> Genesis:
 
     if not config.genesis_file.exists():
         raise UsageError(
-            str(config.genesis_file),
-            expected="the network's genesis file",
-            got="nothing",
-            advice="name it with --genesis, or found a network with: facechain network init",
+            f"the genesis file {config.genesis_file} does not exist",
+            advice="pass your network's file with --genesis, or create a network with: facechain network "
+            "init",
         )
     genesis = read_genesis(config.genesis_file)
     own = config.layout.genesis_file
@@ -138,14 +137,12 @@ def _keys(config: NodeConfig, passphrases: Passphrases) -> NodeKeys:
 
     if config.mine and config.mining_key is None:
         raise UsageError(
-            "--mine", expected="the key that seals", got="none", advice="name it with --mining-key NAME"
+            "--mine needs a key to sign the blocks with", advice="name it with --mining-key NAME"
         )
     if config.mine and config.mining_backend == Backend.CUDA and not has_graphics_card():
         raise RefusedError(
-            "mining_backend",
-            expected="an NVIDIA graphics card and its driver for cuda",
-            got="none",
-            advice="choose auto",
+            "mining_backend is cuda, but no NVIDIA graphics card with a driver was found",
+            advice="set it to auto",
         )
     mining = None
     if config.mine and config.mining_key is not None:

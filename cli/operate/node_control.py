@@ -43,8 +43,8 @@ def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
     found = []
     store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
     if store["state"] != "ok":
-        cure = "free some disk; the node tries again by itself"
-        found.append((f"the store takes no changes: {store['reason']}", cure))
+        cure = "free some disk space; the node retries automatically"
+        found.append((f"the node cannot write to its store: {store['reason']}", cure))
     if clock is not None and clock["state"] != "ok":
         found.append((clock["reason"], clock["cure"]))
     if content.get("mining_failure"):
@@ -55,8 +55,11 @@ def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
         version, height = upgrade["version"], upgrade["activation_height"]
         found.append(
             (
-                f"this release does not know protocol version {version}, which the network takes at height {height}",
-                "install a newer release before",
+                (
+                    f"this release does not support protocol version {version}, which takes effect at height "
+                    f"{height}"
+                ),
+                "install a newer release before then",
             )
         )
     return found
@@ -64,7 +67,7 @@ def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
 
 def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
     sync, pool = content["sync"], content["mempool"]
-    behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "as far as the network"
+    behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
     age = max(content["now_ms"] - content["tip_time_ms"], 0) // 1_000
     checkpoint = content.get("checkpoint")
     return [
@@ -74,7 +77,7 @@ def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
         ("checkpoint", "none" if checkpoint is None else f"block {checkpoint['height']}"),
         ("peers", content["peers"]),
         ("waiting", f"{pool['statements']} statements, {pool['bytes']} bytes"),
-        ("mining", f"{content['hash_rate']:,.0f} hashes a second" if content["mining"] else "no"),
+        ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
         ("version", content["version"]),
     ]
@@ -95,12 +98,10 @@ def stop(*, timeout: float, data_dir: DataDir) -> None:
 
     ended = stop_node(data_dir.store, seconds=timeout)
     if ended is None:
-        raise NotFoundError(str(data_dir.root), expected="a running node", got="none")
+        raise NotFoundError(f"no node is running in {data_dir.root}", advice="check --data-dir")
     if not ended:
         raise CheckFailedError(
-            str(data_dir.root),
-            expected=f"the node's end within {timeout:g} s",
-            got="a node that still runs",
-            advice="wait for it, or see its log",
+            f"the node in {data_dir.root} is still running after {timeout:g} s",
+            advice="wait longer, or see its node.log",
         )
     say("stopped")

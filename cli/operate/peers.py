@@ -55,7 +55,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
     ]
     lines = columns(("ADDRESS", "WAY", "HEIGHT", "PING", "SINCE", "NODE KEY", "SOFTWARE"), rows)
     lines += [
-        f"not connected: {peer['peer']} ({peer['failures']} tries failed)"
+        f"not connected: {peer['peer']} ({peer['failures']} attempts failed)"
         for peer in answer["named"]
         if not peer["connected"]
     ]
@@ -74,7 +74,7 @@ def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     emit(
         answer,
         as_json=as_json,
-        lines=[f"{answer['peer']} is named; 'facechain peers list' shows when it is connected"],
+        lines=[f"{answer['peer']} was added; 'facechain peers list' shows when it is connected"],
     )
 
 
@@ -89,7 +89,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
     """
     answer = _ask(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
-    emit(answer, as_json=as_json, lines=[f"{answer['peer']} is not named any more"])
+    emit(answer, as_json=as_json, lines=[f"{answer['peer']} was removed"])
 
 
 @peers.command(
@@ -132,7 +132,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Lift a ban. Give PEER as `facechain peers bans` shows it."""
     answer = _ask(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
-    emit(answer, as_json=as_json, lines=[f"{answer['peer']} is not banned any more"])
+    emit(answer, as_json=as_json, lines=[f"{answer['peer']} is no longer banned"])
 
 
 @peers.command(epilog=examples("facechain peers bans", "facechain peers bans --json"))
@@ -147,7 +147,7 @@ def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         for ban in answer["bans"]
     ]
     if not rows and not as_json:
-        say("nobody is banned")
+        say("no peers are banned")
         return
     emit(answer, as_json=as_json, lines=columns(("PEER", "UNTIL", "BY", "REASON"), rows))
 
@@ -175,7 +175,7 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
         for item in entry["found"]
     ]
     if not rows and not as_json:
-        say("no key said two things in one place")
+        say("no equivocations: no key has signed two conflicting blocks or statements")
         return
     emit(answer, as_json=as_json, lines=columns(("KEY", "WHERE", "FIRST", "SECOND", "SEEN"), rows))
 
@@ -202,7 +202,10 @@ def _ask(
 def _seconds(text: str) -> int:
     found = _DURATION.fullmatch(text.strip())
     if found is None:
-        raise UsageError("--for", expected="a number and s, m, h or d, such as 30m or 7d", got=repr(text))
+        raise UsageError(
+            f"--for {text[:80]!r} is not a duration",
+            advice="write a number followed by s, m, h or d, such as 30m or 7d",
+        )
     return int(found[1]) * _SECONDS[found[2]]
 
 

@@ -61,7 +61,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     from ...node.pictures.hidden import HiddenPictures
 
     found = [digest.hex() for digest in HiddenPictures(data_dir.hidden_pictures).all()]
-    emit(found, as_json=as_json, lines=found or ["no hidden pictures"])
+    emit(found, as_json=as_json, lines=found or ["no hidden images"])
 
 
 def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
@@ -78,5 +78,5 @@ def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
     found = ask_node(api, data_dir, lambda client: client.registrations(digest))
     files = {item.file_hash for item in found if item.file_hash is not None}
     if not files:
-        raise NotFoundError("image", expected="a registered picture", got=digest.hex())
+        raise NotFoundError(f"no registered image has the hash {digest.hex()}")
     return files

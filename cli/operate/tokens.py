@@ -53,13 +53,13 @@ def new(*, name: str, scope: str, key: str | None, passphrase_file: Path | None,
     from ...node.api.auth.tokens import Scope
 
     if key is not None and scope != Scope.SUBMIT:
-        raise UsageError("--key", expected="--scope submit", got=f"--scope {scope}")
+        raise UsageError(f"--key works only with --scope submit, not with --scope {scope}")
     signer = None if key is None else open_key(data_dir, key, Passphrases(file=passphrase_file))
     try:
         click.echo(_tokens(data_dir).add(name, Scope(scope), signer))
     except FileExistsError:
         raise RefusedError(
-            f"token {name}", expected="a new name", got="one that is taken", advice="drop the old one first"
+            f"a token named {name} already exists", advice="choose another name, or drop that token first"
         ) from None
 
 
@@ -86,7 +86,7 @@ def drop(*, name: str, data_dir: DataDir) -> None:
         _tokens(data_dir).drop(name)
     except FileNotFoundError:
         raise NotFoundError(
-            f"token {name}", expected="the name of a token", got="none of that name"
+            f"there is no token named {name}", advice="'facechain node token list' shows the tokens"
         ) from None
     say(f"dropped {name}")
 

@@ -135,7 +135,7 @@ def up(
     from .scenario import read_scenario
 
     if miners > nodes:
-        raise UsageError("--miners", expected=f"at most as many as --nodes {nodes}", got=miners)
+        raise UsageError(f"--miners {miners} is more than --nodes {nodes}")
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
     own = ProcessId.of(os.getpid())
     with terminating():
@@ -245,7 +245,7 @@ def heal(*, root: Path) -> None:
     from .network import TrialNetwork
 
     TrialNetwork.open(root).heal()
-    say("healed; nodes connect again within seconds")
+    say("healed; the nodes reconnect within seconds")
 
 
 @testnet.command(epilog=examples("facechain testnet kill node-2"))
@@ -256,7 +256,7 @@ def kill(*, names: Sequence[str], root: Path) -> None:
     network = _naming(root, names)
     for name in names:
         network.kill(name)
-        say(f"{name} is killed")
+        say(f"{name} was killed")
 
 
 @testnet.command(epilog=examples("facechain testnet restart node-2"))
@@ -291,9 +291,7 @@ def status(*, root: Path, as_json: bool) -> None:
     silent = [view.node.name for view in views if view.status is None]
     if silent:
         raise CheckFailedError(
-            "test network",
-            expected=f"{len(views)} nodes that answer",
-            got=f"no answer from {', '.join(silent)}",
+            f"test network: no answer from {', '.join(silent)}",
             advice=f"see {network.record.output_file(silent[0])}",
         )
 
@@ -315,11 +313,11 @@ def _take_down(network: TrialNetwork) -> None:
         return
     killed, is_gone = done
     if killed:
-        say(f"killed, as SIGTERM did not end them: {', '.join(killed)}")
+        say(f"killed, because they did not stop on SIGTERM: {', '.join(killed)}")
     if is_gone:
-        say(f"ended {_nodes(network)} and removed {network.record.root}")
+        say(f"stopped {_nodes(network)} and removed {network.record.root}")
     else:
-        say(f"ended {_nodes(network)}; {network.record.root} holds other files and stays")
+        say(f"stopped {_nodes(network)}; {network.record.root} contains other files and was kept")
 
 
 def _nodes(network: TrialNetwork) -> str:
@@ -338,7 +336,7 @@ def _clear(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
     owner = network.record.owner
     if owner is not None and is_ours(owner):
         if owner.pid != os.getpid():
-            say(f"clearing what a 'testnet up' that was killed (process {owner.pid}) left in {root}")
+            say(f"cleaning up {root}, left behind by a killed 'testnet up' (process {owner.pid})")
         _take_down(network)
 
 
@@ -351,9 +349,11 @@ def _watch(network: TrialNetwork, look: Callable[[], None], tell: Callable[[str]
         for name in sorted(running - now):
             tell(f"{name} ended: {network.last_words(name)}")
         for name in sorted(now - running):
-            tell(f"{name} runs again")
+            tell(f"{name} is running again")
         if running and not now:
-            tell("no node runs any more; 'facechain testnet restart' starts them again, Ctrl-C ends")
+            tell(
+                "all nodes have stopped; start them with 'facechain testnet restart', or press Ctrl-C to quit"
+            )
         running = now
         time.sleep(REDRAW_SECONDS)
 
@@ -408,7 +408,7 @@ def _explain(network: TrialNetwork, *, keep: bool) -> None:
     """Say how to use the network and how to end it."""
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):
-        say("no node seals blocks, so the height stays 0; with --mine the first one does")
+        say("no node mines, so the height stays 0; add --mine to make the first node mine")
     say("use it from another terminal with:")
     say(
         f"  export FACECHAIN_API={network.nodes[0].url} FACECHAIN_DATA_DIR={shlex.quote(str(record.wallet.root))}"
@@ -418,4 +418,4 @@ def _explain(network: TrialNetwork, *, keep: bool) -> None:
     say("""  curl --fail -H "Authorization: Bearer $TOKEN" -H 'Content-Type: image/png' \\""")
     say('    --data-binary @image.png -o marked.png "$FACECHAIN_API/v1/marked-images?model=NAME"')
     say(f"keys: {', '.join(WALLET_KEYS)}; logs: {record.root}/{NODE_PREFIX}*/{record.wallet.log_file.name}")
-    say(f"end it with: facechain testnet down{folder}" if keep else "end it with Ctrl-C")
+    say(f"stop it with: facechain testnet down{folder}" if keep else "stop it with Ctrl-C")

@@ -92,7 +92,7 @@ def _claim(record: NetworkRecord) -> None:
         record.save(first=True)
     except FileExistsError:
         raise RefusedError(
-            str(root), expected="a new or empty folder", got="a test network that is just being made"
+            f"another command is creating a test network in {root}", advice="choose another --dir"
         ) from None
 
 
@@ -101,10 +101,10 @@ def _occupied(root: Path) -> RefusedError:
         got, advice = "other files", "choose another --dir"
     elif (owner := NetworkRecord.load(root).owner) is not None and owner.is_running():
         got = f"a test network that process {owner.pid} runs in the foreground"
-        advice = "end it with Ctrl-C there, or choose another --dir"
+        advice = "stop it with Ctrl-C there, or choose another --dir"
     else:
-        got, advice = "a test network", f"end it with: facechain testnet down --dir {shlex.quote(str(root))}"
-    return RefusedError(str(root), expected="a new or empty folder", got=got, advice=advice)
+        got, advice = "a test network", f"stop it with: facechain testnet down --dir {shlex.quote(str(root))}"
+    return RefusedError(f"{root} already contains {got}", advice=advice)
 
 
 def _new_key() -> LedgerKey:

@@ -61,22 +61,16 @@ def require(programs: Mapping[str, str] = PROGRAMS) -> None:
     if absent:
         packages = " ".join(sorted({programs[name] for name in absent}))
         raise RefusedError(
-            "network namespaces",
-            expected=f"the programs {', '.join(programs)}",
-            got=f"none called {', '.join(absent)}",
+            f"network namespaces need programs that are not installed: {', '.join(absent)}",
             advice=f"on Debian and Ubuntu: apt-get install {packages}",
         )
     if os.geteuid() != 0:
-        raise RefusedError(
-            "network namespaces", expected="root", got=f"user {os.geteuid()}", advice="run it with sudo"
-        )
+        raise RefusedError("only root can create network namespaces", advice="run it with sudo")
     made = subprocess.run([*_ENTRY, _PROBE], capture_output=True, text=True, check=False)
     if made.returncode:
         raise RefusedError(
-            "network namespaces",
-            expected="the right to make them, veth pairs and packet filters (CAP_SYS_ADMIN, CAP_NET_ADMIN)",
-            got=made.stderr.strip(),
-            advice="run it outside the container, or give it these capabilities",
+            f"cannot create network namespaces, veth pairs or packet filters: {made.stderr.strip()[:200]}",
+            advice="run it outside the container, or give the container CAP_SYS_ADMIN and CAP_NET_ADMIN",
         )
 
 
@@ -146,9 +140,8 @@ class Lan:
         """
         if len(os.fsencode(owner)) > OWNER_BYTES_MAX:
             raise UsageError(
-                "network namespaces",
-                expected=f"a folder's path of at most {OWNER_BYTES_MAX} bytes",
-                got=owner,
+                f"the path {owner} is too long for network namespaces",
+                advice=f"choose a --dir of at most {OWNER_BYTES_MAX} bytes",
             )
         taken, routes = numbers_in_use(), _routes()
         for number in range(NUMBERS):
@@ -156,7 +149,7 @@ class Lan:
             if number not in taken and not any(lan.subnet.overlaps(route) for route in routes):
                 lan._build(owner)
                 return lan
-        raise RefusedError("network namespaces", expected=f"a free network {SUBNETS}.N.0/24", got="none")
+        raise RefusedError(f"all subnets {SUBNETS}.N.0/24 are in use", advice="stop another test network")
 
     @property
     def subnet(self) -> ipaddress.IPv4Network:

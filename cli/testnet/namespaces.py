@@ -86,10 +86,12 @@ def _clear_leftovers() -> None:
         owner = lan.owner
         if owner and _is_known(Path(owner), number):
             continue
-        what = f"namespaces {lan.interface}-* of a test network that is gone ({owner or 'no folder'})"
+        what = (
+            f"namespaces {lan.interface}-* of a test network that no longer exists ({owner or 'no folder'})"
+        )
         processes = lan.processes()
         if processes:
-            say(f"left alone: {what}; these processes are in them: {', '.join(map(str, processes))}")
+            say(f"not removed: {what}; these processes still use them: {', '.join(map(str, processes))}")
             continue
         lan.remove()
         say(f"removed: {what}")

@@ -157,14 +157,11 @@ class TrialNetwork:
                 break
             if child.poll() is not None:
                 raise RefusedError(
-                    f"{name}: expected a node that starts, got exit code {child.returncode}: "
-                    + self.last_words(name)
+                    f"{name} failed to start, with exit code {child.returncode}: " + self.last_words(name)
                 )
             if time.monotonic() > deadline:
                 raise CheckFailedError(
-                    name,
-                    expected=f"open ports within {START_SECONDS:g} s",
-                    got=f"none: {self.last_words(name)}",
+                    f"{name} did not open its ports within {START_SECONDS:g} s: {self.last_words(name)}"
                 )
             time.sleep(POLL_SECONDS)
         self._change(name, peer=str(found["peer"]), api=str(found["api"]))
@@ -178,7 +175,7 @@ class TrialNetwork:
         lines = [line.strip() for line in content.decode("utf-8", "replace").splitlines() if line.strip()]
         if lines and lines[-1].startswith("error: "):
             return lines[-1].removeprefix("error: ")
-        return " | ".join(lines[-LOG_LINES:]) or "it said nothing"
+        return " | ".join(lines[-LOG_LINES:]) or "it printed nothing"
 
     def _change(self, name: str, **fields: Any) -> None:
         """Change one node's entry; what other commands changed in the meantime stays."""
@@ -192,7 +189,7 @@ class TrialNetwork:
         with self._lock.held():
             found = NetworkRecord.load(self.record.root)
         if found.network_id != self.record.network_id:
-            raise NotFoundError(f"the test network is gone; another one is in {self.record.root}")
+            raise NotFoundError(f"the test network was replaced by another one in {self.record.root}")
         self.record = found
 
     def keep(self) -> None:
@@ -321,9 +318,7 @@ class TrialNetwork:
         killed = self._end(names, signal.SIGTERM, STOP_SECONDS)
         left = self._end(killed, signal.SIGKILL, KILL_SECONDS)
         if left:
-            raise CheckFailedError(
-                "test network", expected="all nodes ended", got=f"{', '.join(left)} still running"
-            )
+            raise CheckFailedError(f"test network: could not stop {', '.join(left)}")
         return killed
 
     def _end_witness(self) -> None:

@@ -255,7 +255,8 @@ def _process(pid: object, started_ticks: object) -> ProcessId | None:
 
 def _absent(root: Path) -> NotFoundError:
     return NotFoundError(
-        f"no test network in {root}", advice="start one with: facechain testnet up, or name its --dir"
+        f"no test network in {root}",
+        advice="start one with: facechain testnet up, or name its folder with --dir",
     )
 
 
@@ -264,5 +265,5 @@ def _foreign(path: Path, got: str) -> UsageError:
         str(path),
         expected=f"a record of format {FORMAT}",
         got=got,
-        advice="end its nodes by hand and remove the folder",
+        advice="stop its nodes by hand and remove the folder",
     )

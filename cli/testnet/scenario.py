@@ -80,11 +80,9 @@ def read_scenario(path: Path, known: Sequence[str]) -> tuple[Step, ...]:
         with path.open("rb") as file:
             text = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
-        raise UsageError(
-            str(path), expected="a scenario that can be read", got=str(error.strerror)
-        ) from error
+        raise UsageError(f"cannot read the scenario {path}: {error.strerror}") from error
     if len(text) > MAX_FILE_BYTES:
-        raise UsageError(str(path), expected=f"at most {MAX_FILE_BYTES} bytes", got="more")
+        raise UsageError(f"the scenario {path} is larger than {MAX_FILE_BYTES} bytes")
     try:
         content = read_toml(text)
     except UnicodeDecodeError as error:
@@ -145,11 +143,15 @@ def check_groups(
     named = [name for group in groups for name in group]
     twice = sorted({name for name in named if named.count(name) > 1})
     if twice:
-        raise UsageError(where, expected="every node in one group", got=f"{', '.join(twice)} twice")
+        raise UsageError(
+            f"{where}: {', '.join(twice)} is named twice", advice="put each node in one group only"
+        )
     rest = tuple(name for name in known if name not in named)
     found = tuple(map(tuple, groups)) + ((rest,) if rest else ())
     if len(found) < 2:
-        raise UsageError(where, expected="at least two groups", got="all nodes in one")
+        raise UsageError(
+            f"{where}: all nodes are in one group", advice="a partition needs at least two groups"
+        )
     return found
 
 

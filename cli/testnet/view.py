@@ -112,7 +112,7 @@ def drawn(
     forks = branches[:BRANCHES_SHOWN]
     room = max(height - OTHER_LINES - len(forks) - bool(record.groups), ROWS_MIN)
     shown = _fitting(views, branch_names(branches), room)
-    parts = [summary(branches), f"{MINER_MARK} seals blocks"]
+    parts = [summary(branches), f"{MINER_MARK} mines blocks"]
     if equivocators := max((view.equivocators for view in views), default=0):
         parts.insert(1, "1 key equivocated" if equivocators == 1 else f"{equivocators} keys equivocated")
     if hidden := len(views) - len(shown):
@@ -121,7 +121,10 @@ def drawn(
     if record.groups:
         known = list(record.nodes)
         words.append(
-            _line(f"divided: nodes {' | '.join(_spans(group, known) for group in record.groups)}", "yellow")
+            _line(
+                f"partitioned: nodes {' | '.join(_spans(group, known) for group in record.groups)}",
+                "yellow",
+            )
         )
     return Group(_branch_table(forks), Text(), _node_table(shown, branches, wide=width >= WIDE_FROM), *words)
 

@@ -1,4 +1,4 @@
-# What an operator should hear of. Prometheus reads it as rule_files; `promtool check rules` checks it.
+# Alerts for operators. List this file under rule_files in Prometheus; `promtool check rules` checks it.
 groups:
   - name: facechain
     rules:
@@ -8,14 +8,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          action: "facechain doctor, on its machine"
+          action: "run facechain doctor on its machine"
       - alert: FacechainStoreFailing
         expr: facechain_store_failing == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes nothing new: its disk is full or fails"
-          action: "free some disk; the node goes on by itself"
+          summary: "{{ $labels.instance }} cannot write to its store: the disk is full or faulty"
+          action: "free some disk space; the node recovers by itself"
       - alert: FacechainUploadsNearlyFull
         expr: facechain_uploads_nearly_full == 1
         labels: {severity: warning}
@@ -33,45 +33,45 @@ groups:
         expr: facechain_upgrade_unknown == 1
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not know the protocol version that is scheduled, and will stop"
+          summary: "{{ $labels.instance }} does not support the scheduled protocol version, and will stop"
           action: "install a newer release"
       - alert: FacechainDeepReorganisation
         expr: increase(facechain_deep_reorganisations_total[15m]) > 0 or increase(facechain_refused_forks_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} saw a heavier chain that leaves its own far below the tip"
-          action: "docs/troubleshooting.md, sections A deep reorganisation and A refused fork"
+          summary: "{{ $labels.instance }} saw a heavier chain that forks from its own far below the tip"
+          action: "see 'A deep reorganisation' and 'A refused fork' in docs/troubleshooting.md"
       - alert: FacechainClockWrong
         expr: facechain_clock_wrong == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the clock of {{ $labels.instance }}, or that of a producer, seems wrong"
-          action: "facechain node status says whose"
+          action: "facechain node status shows which clock is wrong"
       - alert: FacechainNoPeers
         expr: facechain_peers == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no peers"
-          action: "facechain peers add HOST:PORT"
+          action: "add one with: facechain peers add HOST:PORT"
       - alert: FacechainBehind
         expr: facechain_sync_behind_by > 10
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} blocks behind"
-          action: "facechain peers list: who could send them?"
+          action: "check with facechain peers list that a connected peer has the missing blocks"
       - alert: FacechainNoBlocks
         expr: time() - facechain_tip_time_seconds > 3600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has had no block for an hour"
-          action: "ask the producers; or this node is cut off"
+          action: "check that the node has peers, then ask the producers whether they are mining"
       - alert: FacechainEquivocation
         expr: increase(facechain_equivocations_total[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "a key said two things in one place"
-          action: "facechain peers equivocations"
+          summary: "a key signed two conflicting blocks or statements"
+          action: "see the evidence with: facechain peers equivocations"

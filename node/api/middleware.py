@@ -105,7 +105,9 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         response = problem_of(error).response()
     except Exception:  # noqa: BLE001 - a fault in one handler is one 500, not the node's end
         _log.exception("%s %s failed", request.method, request.path)
-        response = ApiProblem(500, "internal", "a fault of this node; its log has the details").response()
+        response = ApiProblem(
+            500, "internal", "internal error in this node; its log has the details"
+        ).response()
     finally:
         context.load.asking.discard(request.protocol)
     if not response.prepared:
@@ -124,7 +126,8 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
         raise ApiProblem(
             503,
             "busy",
-            f"expected at most {context.config.requests_max} requests at a time, got more; try again",
+            f"this node is busy: it handles at most {context.config.requests_max} requests at a time; try "
+            "again",
             headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     context.load.requests += 1
@@ -144,13 +147,15 @@ def _allowed(request: web.Request, error: web.HTTPException) -> web.Response | N
 def _http_problem(request: web.Request, error: web.HTTPException) -> ApiProblem:
     """Give the errors of the HTTP layer the same form."""
     if error.status == web.HTTPNotFound.status_code:
-        return ApiProblem(404, "no-such-path", f"{request.path}: see /openapi.json", got=request.path)
+        return ApiProblem(
+            404, "no-such-path", f"there is no route {request.path}; see /openapi.json", got=request.path
+        )
     if isinstance(error, web.HTTPMethodNotAllowed):
         allowed = ", ".join(sorted(error.allowed_methods))
         return ApiProblem(
             405,
             "method-not-allowed",
-            f"{request.path}: expected {allowed}, got {request.method}",
+            f"{request.path} does not accept {request.method}; use {allowed}",
             expected=allowed,
             got=request.method,
             headers={"Allow": allowed},
@@ -159,7 +164,7 @@ def _http_problem(request: web.Request, error: web.HTTPException) -> ApiProblem:
         return ApiProblem(
             413,
             "oversized",
-            f"body: expected at most {MAX_HTTP_BODY_BYTES} bytes",
+            f"the request body is larger than the limit of {MAX_HTTP_BODY_BYTES} bytes",
             expected=MAX_HTTP_BODY_BYTES,
         )
     return ApiProblem(error.status, error.reason.lower().replace(" ", "-"), error.reason)

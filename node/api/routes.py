@@ -57,7 +57,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/roles",
         read.get_roles,
-        "Who holds which role, and who ever did",
+        "Current and former holders of each role",
         query=(
             Query(name="height", about="block for which a role counts; default: the next", maximum=2**63 - 1),
         ),
@@ -67,7 +67,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/checkpoints",
         read.get_checkpoints,
-        "Blocks that administrators vouched for, highest first, and by whom",
+        "Blocks that administrators have signed for a checkpoint, highest first",
         query=(
             Query(name="first", about="lowest height; default: the highest checkpoint's", maximum=2**63 - 1),
             Query(
@@ -77,7 +77,7 @@ ROUTES: Final[tuple[Route, ...]] = (
             ),
         ),
     ),
-    _get("/v1/upgrade", read.get_upgrade, "Protocol versions: in force, known here, scheduled, asked for"),
+    _get("/v1/upgrade", read.get_upgrade, "Protocol versions: in force, supported, scheduled and requested"),
     _get(
         "/v1/blocks",
         read.get_blocks,
@@ -91,14 +91,14 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/headers/{hash}",
         read.get_header,
-        "Header and seal, 224 bytes, of any known block",
+        "Header and signature, 224 bytes, of any known block",
         answers=(OCTETS,),
         errors=(404,),
     ),
     _get(
         "/v1/statements/{id}",
         read.get_statement,
-        "A statement, its receipt and confirmations; encoded when octets are accepted",
+        "A statement, its receipt and confirmations; binary if the request accepts application/octet-stream",
         answers=(JSON, OCTETS),
         errors=(404,),
     ),
@@ -127,14 +127,14 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/batches/{id}/grants",
         registry.get_batch_grants,
-        "Who was granted the key of a private batch, and the key as it was wrapped for them",
+        "The viewers of a private batch, each with the batch's key encrypted for them",
         errors=(404,),
     ),
     Route(
         method="POST",
         path="/v1/look-ups",
         handler=registry.post_look_ups,
-        summary="How up to 1,000 images stand, by their hashes",
+        summary="The registration status of up to 1,000 images, by their hashes",
         takes=(JSON,),
         fields={"hashes": {"type": "array", "minItems": 1, "maxItems": HASHES_LOOKED_UP_MAX, "items": HASH}},
         errors=(408, 413, 415),
@@ -205,7 +205,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/proofs/headers",
         proofs.get_header_proofs,
-        "Headers with the proof of their seals' authority, for light clients",
+        "Headers with proof that their signers were producers, for light clients",
         query=(
             Query(name="first", about="height of the first header; default: 1", minimum=1, maximum=2**63 - 1),
             Query(name="limit", about="how many", minimum=1, maximum=proofs.HEADERS_PROVEN_MAX),
@@ -233,14 +233,14 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/equivocations",
         read.get_equivocations,
-        "Keys that sealed or signed two things in one place, with evidence",
+        "Keys that signed two conflicting blocks or statements, with evidence",
     ),
-    _get("/v1/peers", peers.get_peers, "Connected peers, and those that the operator named"),
+    _get("/v1/peers", peers.get_peers, "Connected peers, and those that the operator added"),
     Route(
         method="POST",
         path="/v1/peers",
         handler=peers.post_peer,
-        summary="Name a peer to stay connected to",
+        summary="Add a peer to stay connected to",
         access=Access.ADMIN,
         takes=(JSON,),
         fields={"peer": {"type": "string", "description": "HOST:PORT"}},
@@ -251,17 +251,17 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="DELETE",
         path="/v1/peers",
         handler=peers.delete_peer,
-        summary="Forget a named peer, and end the connection to it",
+        summary="Remove an added peer and disconnect from it",
         access=Access.ADMIN,
         query=(Query(name="peer", about="HOST:PORT, as GET shows it"),),
         errors=(403, 404),
     ),
-    _get("/v1/bans", peers.get_bans, "Who is kept out, why and until when"),
+    _get("/v1/bans", peers.get_bans, "Bans, with their reasons and end times"),
     Route(
         method="POST",
         path="/v1/bans",
         handler=peers.post_ban,
-        summary="Keep a node key, an address or a network out",
+        summary="Ban a node key, an address or a network",
         access=Access.ADMIN,
         takes=(JSON,),
         fields={
@@ -276,7 +276,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="DELETE",
         path="/v1/bans",
         handler=peers.delete_ban,
-        summary="End a ban",
+        summary="Lift a ban",
         access=Access.ADMIN,
         query=(Query(name="peer", about="node key, address or network of the ban"),),
         errors=(403, 404),
@@ -324,7 +324,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/objects/{hash}",
         read.get_object,
-        "An image that this node holds, by file hash",
+        "An image that this node stores, by file hash",
         answers=("image/png", "image/webp"),
         errors=(404,),
     ),
@@ -332,7 +332,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="PUT",
         path="/v1/objects/{hash}",
         handler=write.put_object,
-        summary="Keep an image of a batch that is registered or waits here; of a private one, encrypted",
+        summary="Upload an image of a registered or pending batch, encrypted if the batch is private",
         access=Access.WRITE,
         takes=(OCTETS,),
         statuses=(200, 201),
@@ -342,7 +342,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/objects",
         handler=many.post_objects,
-        summary="Keep many images of public batches, each behind its length as u32",
+        summary="Upload many images of public batches, each preceded by its length as u32",
         access=Access.WRITE,
         takes=(OCTETS,),
         errors=(403, 404, 408, 410, 413, 422, 507),
@@ -351,7 +351,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/objects/missing",
         handler=many.post_missing_objects,
-        summary="Which images this node does not hold, of file hashes of 32 bytes each",
+        summary="Which of the given file hashes (32 bytes each) this node has no image for",
         access=Access.WRITE,
         answers=(OCTETS,),
         takes=(OCTETS,),
@@ -361,7 +361,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/references",
         handler=post_references,
-        summary="Keep small copies of the signer's unpublished images, to confirm matches",
+        summary="Upload small copies of the signer's unpublished images, to confirm matches",
         access=Access.WRITE,
         takes=(OCTETS,),
         errors=(408, 413, 507),
@@ -369,7 +369,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/services/supportedAlgorithms",
         bindings.get_algorithms,
-        "Soft bindings by which manifests can be asked for (C2PA)",
+        "Supported soft binding algorithms (C2PA)",
     ),
     _get(
         "/v1/matches/byBinding",
@@ -412,7 +412,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/matches/byContent",
         handler=bindings.post_matches_by_content,
-        summary="Names of the manifests of the pictures that a picture is a copy of (C2PA)",
+        summary="Names of the manifests of registered images that match an uploaded image (C2PA)",
         query=(
             Query(name="alg", about="as for byBinding", pattern=ALGORITHM),
             MATCHES,
@@ -425,7 +425,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     _get(
         "/v1/manifests/{manifestId}",
         bindings.get_manifest,
-        "The manifest store of a registered picture, by the name of its newest manifest (C2PA)",
+        "The manifest store of a registered image, by the name of its newest manifest (C2PA)",
         query=(
             Query(
                 name="returnActiveManifest",

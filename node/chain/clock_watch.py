@@ -44,8 +44,8 @@ class ClockWatch:
             return
         self._said_ms = now_ms
         _log.warning(
-            "block %d of a peer: expected a time at most %d s ahead of the clock here, got %d s; it has to wait: "
-            "compare this machine's clock with the right time",
+            "block %d from a peer has to wait: its time may be at most %d s ahead of this machine's clock, "
+            "but is %d s ahead; check this machine's clock",
             header.height,
             self._limit_ms // 1_000,
             (header.time_ms - now_ms) // 1_000,

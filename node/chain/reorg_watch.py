@@ -131,7 +131,7 @@ class ReorgWatch:
         )
         if reason == DEEP:
             _log.critical(
-                "deep reorganisation: %d blocks above height %d went off the chain; tip was %s, is %s; see "
+                "deep reorganisation: %d blocks above height %d were replaced; tip was %s, is %s; see "
                 "docs/troubleshooting.md, 'A deep reorganisation'",
                 depth,
                 fork_height,

@@ -178,7 +178,9 @@ class ChainRunner:
         if is_new:
             self._works.clear()
             self.trouble_since_ms = self._clock_ms()
-            _log.critical("the store fails, nothing new is taken until it works again: %s", error)
+            _log.critical(
+                "the store has failed, and the node accepts nothing new until it works again: %s", error
+            )
             self.trouble_changed.tell()
 
     def check_works(self) -> None:
@@ -384,7 +386,10 @@ class ChainRunner:
                 self.chain.take_votes(fresh)
                 call = self.chain.call
                 if call is not None and call.is_away and self.chain.votes.final != before:
-                    _log.warning("administrators vouch for block %s of another chain", call.block_hash.hex())
+                    _log.warning(
+                        "administrators have signed a checkpoint for block %s, which is on another chain",
+                        call.block_hash.hex(),
+                    )
                 await self._move()
         return fresh
 

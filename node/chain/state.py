@@ -370,7 +370,7 @@ class ChainState(ChainReading):
         try:
             await run(partial(self.keep_refusal, found.node.hash, sealed))
         except StoreError as error:
-            _log.warning("block %s is refused, until a restart only: %s", found.node.hash.hex(), error)
+            _log.warning("block %s is refused until the node restarts: %s", found.node.hash.hex(), error)
             self.passed_over = error
 
     def next_plan(self) -> ReorgPlan | None:

@@ -59,8 +59,8 @@ class VersionWatch:
             _log.warning("protocol version %d is scheduled for block %d", *pending)
         else:
             _log.warning(
-                "protocol version %d is scheduled for block %d and not known here: this node will stop before "
-                "that block; install a release that knows it",
+                "protocol version %d is scheduled for block %d but is not supported: this node will stop "
+                "before that block; install a release that supports it",
                 *pending,
             )
 

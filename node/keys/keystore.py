@@ -49,10 +49,12 @@ _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
 
 
 class KeystoreError(Exception):
-    """Something about a key file. `diagnostics()` says expected, got and what to do."""
+    """A problem with a key file. `diagnostics()` says what is wrong and what to do."""
 
-    def __init__(self, what: str, *, expected: str, got: str, advice: str = "") -> None:
-        """`what` names the file or key."""
+    def __init__(
+        self, what: str, *, expected: str | None = None, got: str | None = None, advice: str = ""
+    ) -> None:
+        """`what` is the whole message, or names the file or key if `expected` and `got` are given."""
         super().__init__(what, expected, got, advice)
         self.what = what
         self.expected = expected
@@ -61,7 +63,9 @@ class KeystoreError(Exception):
 
     def diagnostics(self) -> str:
         """Return one line."""
-        line = f"{self.what}: expected {self.expected}, got {self.got}"
+        line = (
+            self.what if self.expected is None else f"{self.what}: expected {self.expected}, got {self.got}"
+        )
         return f"{line}; {self.advice}" if self.advice else line
 
     def __str__(self) -> str:
@@ -119,10 +123,7 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     info = _inspect(path, text)
     if info.kind is not _KINDS[key_type]:
         raise KeyRefused(
-            str(path),
-            expected=f"a {_KINDS[key_type]} key",
-            got=f"a {info.kind} key",
-            advice="node and ledger keys never stand in for each other: name another key",
+            f"{path} is a {info.kind} key, but a {_KINDS[key_type]} key is needed", advice="name another key"
         )
     key = key_type(_decrypt(path, text, ask))
     if key.public != info.public:
@@ -143,9 +144,8 @@ class Keystore:
         """Return where the key `name` lives; KeyFileInvalid for a name that cannot be one."""
         if not NAME.fullmatch(name) or name.endswith(SUFFIX):
             raise KeyFileInvalid(
-                "key name",
-                expected="1 to 64 letters, digits, '.', '_' or '-', not starting with a mark",
-                got=repr(name),
+                f"{name[:SHOWN_CHARACTERS]!r} is not a valid key name",
+                advice="use 1 to 64 letters, digits, '.', '_' or '-', starting with a letter or digit",
             )
         return self.folder / f"{name}{SUFFIX}"
 
@@ -196,7 +196,7 @@ class Keystore:
         kind = _kind(source, text)
         if kind is KeyKind.NODE:
             raise KeyRefused(
-                str(source), expected="a ledger key", got="a node key", advice="name another file"
+                f"{source} is a node key, but a ledger key is needed", advice="name another file"
             )
         used: list[bytes] = []
 
@@ -215,19 +215,15 @@ def _read(path: Path) -> str:
         content = read_private_file(path, max_bytes=MAX_FILE_BYTES)
     except FileNotFoundError:
         raise KeyNotFound(
-            f"key {path.stem!r}",
-            expected=f"a key file at {path}",
-            got="none",
-            advice="facechain key list shows the keys, facechain key new makes one",
+            f"key {path.stem!r} not found: there is no file {path}",
+            advice="list the keys with 'facechain key list', or create one with 'facechain key new'",
         ) from None
     if len(content) > MAX_FILE_BYTES:
-        raise KeyFileInvalid(
-            str(path), expected=f"a key file of at most {MAX_FILE_BYTES} bytes", got="a longer file"
-        )
+        raise KeyFileInvalid(f"{path} is not a key file: it is larger than {MAX_FILE_BYTES} bytes")
     try:
         return content.decode("utf-8")
     except UnicodeDecodeError:
-        raise KeyFileInvalid(str(path), expected="a key file in PEM form", got="binary data") from None
+        raise KeyFileInvalid(f"{path} is not a key file: it contains binary data, not PEM text") from None
 
 
 def _kind(path: Path, text: str) -> KeyKind | None:
@@ -246,15 +242,15 @@ def _inspect(path: Path, text: str) -> KeyInfo:
     kind, line = _kind(path, text), _PUBLIC_LINE.search(text)
     if kind is None or line is None:
         raise KeyFileInvalid(
-            str(path),
-            expected="a key file with the lines Facechain-Key and Facechain-Public",
-            got="one without",
-            advice="take a key of another program in with: facechain key import NAME FILE",
+            f"{path} lacks the lines Facechain-Key and Facechain-Public",
+            advice="if another program made this key, import it with: facechain key import NAME FILE",
         )
     try:
         public, encrypted = _public(line[1].strip()), pkcs8.is_encrypted(text)
     except (ValueError, pkcs8.NotPkcs8) as error:
-        raise KeyFileInvalid(str(path), expected="a whole key file", got=str(error)) from None
+        raise KeyFileInvalid(
+            f"{path} is not a complete key file: {error}", advice="restore it from a backup"
+        ) from None
     return KeyInfo(name=path.stem, path=path, kind=kind, public=public, encrypted=encrypted)
 
 
@@ -271,12 +267,10 @@ def _decrypt(path: Path, text: str, ask: Ask) -> Ed25519PrivateKey:
         passphrase = ask(path.stem) if pkcs8.is_encrypted(text) else None
         return pkcs8.decode_pem(text, passphrase)
     except pkcs8.WrongPassphrase:
-        raise KeyRefused(
-            f"key {path.stem!r}", expected="its passphrase", got="another one", advice="try again"
-        ) from None
+        raise KeyRefused(f"wrong passphrase for key {path.stem!r}", advice="try again") from None
     except pkcs8.NotPkcs8 as error:
         raise KeyFileInvalid(
-            str(path), expected="an Ed25519 private key in PEM form (PKCS#8)", got=str(error)
+            f"cannot read {path} as an Ed25519 private key in PEM form (PKCS#8): {error}"
         ) from None
 
 
@@ -288,6 +282,4 @@ def _create(path: Path, content: bytes) -> None:
 
 
 def _taken(path: Path) -> KeyRefused:
-    return KeyRefused(
-        str(path), expected="a name that is free", got="an existing file", advice="choose another name"
-    )
+    return KeyRefused(f"{path} already exists", advice="choose another name")

@@ -29,4 +29,4 @@ def open_node_key(data_dir: Path) -> NodeKey:
 
 
 def _no_passphrase(name: str) -> bytes:
-    raise KeyRefused(name, expected="a node key without a passphrase", got="an encrypted one")
+    raise KeyRefused(f"the node key {name} is encrypted, but a node key must have no passphrase")

@@ -52,7 +52,7 @@ def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | No
     if passphrase is None:
         return _pem(PLAIN_LABEL, plain)
     if not 1 <= len(passphrase) <= MAX_PASSPHRASE_BYTES:
-        raise ValueError(f"passphrase: expected 1 to {MAX_PASSPHRASE_BYTES} bytes, got {len(passphrase)}")
+        raise ValueError(f"a passphrase must have 1 to {MAX_PASSPHRASE_BYTES} bytes, not {len(passphrase)}")
     return _pem(ENCRYPTED_LABEL, _encrypt(plain, passphrase))
 
 

@@ -28,8 +28,8 @@ class TooOpen(Exception):
     def diagnostics(self) -> str:
         """Return one line: expected, got and the command to run."""
         return (
-            f"{self.path}: expected mode {self.wanted:04o}, got {self.mode:04o}, open to others; "
-            f"run: chmod {self.wanted:o} {self.path}"
+            f"{self.path} is accessible to other users (mode {self.mode:04o}); run: chmod {self.wanted:o} "
+            f"{self.path}"
         )
 
     def __str__(self) -> str:

@@ -82,7 +82,7 @@ def unseal(data: bytes, key: bytes) -> bytes:
         SealedFileInvalid: another format or version, another key, or not the bytes that were sealed.
     """
     if not is_sealed(data):
-        raise SealedFileInvalid(expected="a sealed image", got="other bytes")
+        raise SealedFileInvalid(expected="an encrypted image", got="other bytes")
     if not data.startswith(_PREFIX):
         found = int.from_bytes(data[len(MAGIC) : len(_PREFIX)], "big")
         raise SealedFileInvalid(expected=f"version {VERSION}", got=f"{found}; a newer release may read it")
@@ -97,8 +97,8 @@ def _opened(data: bytes, cipher: ChaCha20Poly1305) -> Iterator[bytes]:
             yield cipher.decrypt(_counter(number, is_last=start == starts[-1]), chunk, None)
         except (InvalidTag, ValueError) as error:
             raise SealedFileInvalid(
-                expected="bytes that this key opens",
-                got=f"others in chunk {number + 1} of {len(starts)}",
+                expected="data that this key decrypts",
+                got=f"other data in chunk {number + 1} of {len(starts)}",
             ) from error
 
 

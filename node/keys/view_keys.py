@@ -55,7 +55,7 @@ class WrappedKeyInvalid(Exception):
     def diagnostics(self) -> str:
         """Return one line."""
         return (
-            "wrapped key: expected one for this viewer, batch and network, got one that does not open; "
+            "cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; "
             "check that the view key is the one whose public part is on the chain"
         )
 
@@ -70,9 +70,7 @@ def write_view_key(path: Path, key: X25519PrivateKey, passphrase: bytes | None) 
     try:
         create_private_file(path, pkcs8.encode_pem(key, passphrase).encode())
     except FileExistsError as error:
-        raise KeyRefused(
-            str(path), expected="a name that is free", got="an existing file", advice="choose another"
-        ) from error
+        raise KeyRefused(f"{path} already exists", advice="choose another name") from error
 
 
 def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
@@ -87,11 +85,9 @@ def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
         passphrase = ask(path.name) if pkcs8.is_encrypted(text) else None
         return pkcs8.decode_view_pem(text, passphrase)
     except pkcs8.WrongPassphrase as error:
-        raise KeyRefused(
-            str(path), expected="the key's passphrase", got="another one", advice="try again"
-        ) from error
+        raise KeyRefused(f"wrong passphrase for {path}", advice="try again") from error
     except pkcs8.NotPkcs8 as error:
-        raise KeyFileInvalid(str(path), expected="the file of a view key", got=str(error)) from error
+        raise KeyFileInvalid(f"{path} is not a view key file: {error}") from error
 
 
 def wrap(content_key: bytes, encryption_key: bytes, grant: Grant) -> bytes:

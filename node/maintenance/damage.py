@@ -41,7 +41,7 @@ class SnapshotDamage(StoreDamage):
     """A snapshot file is not what it claims to be; no store was touched."""
 
     code: ClassVar[str] = "snapshot-damage"
-    advice: ClassVar[str] = "fetch the file again, or export it again; no store was made"
+    advice: ClassVar[str] = "download or export the file again; no store was created"
 
 
 class MaintenanceRefused(Exception):

@@ -84,7 +84,7 @@ def examine_files(config: NodeConfig) -> Iterator[Finding]:
 def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[Finding]:
     """Check what a start of the node would meet; for one that does not run."""
     yield _clock(config, now_ms)
-    for name, endpoint in (("port for peers", config.listen), ("port of the API", config.api)):
+    for name, endpoint in (("port for peers", config.listen), ("port for the API", config.api)):
         yield _port(name, endpoint)
     for peer in config.peers:
         yield _peer(peer)
@@ -92,7 +92,7 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[Finding]:
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> Finding:
     """Check that administrators make blocks final: until then, proof files verify only with headers."""
-    cure = "each administrator runs: facechain checkpoint witness --key NAME"
+    cure = "each administrator should run: facechain checkpoint witness --key NAME"
     if checkpoint_height is None:
         return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
     found = f"block {checkpoint_height}, {height - checkpoint_height} blocks below the tip"
@@ -119,11 +119,11 @@ def _folder(config: NodeConfig) -> Finding:
     root = config.data_dir
     if not root.is_dir():
         return problem(
-            "data directory", f"{root} is not there", "name another --data-dir, or start the node once"
+            "data directory", f"{root} does not exist", "name another --data-dir, or start the node once"
         )
     for folder in (config.layout.keys, config.layout.store):
         if folder.is_dir() and stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO):
-            return problem("data directory", f"others can read {folder}", f"chmod 700 {folder}")
+            return problem("data directory", f"other users can read {folder}", f"run: chmod 700 {folder}")
     return good("data directory", str(root))
 
 
@@ -133,11 +133,13 @@ def _genesis(config: NodeConfig) -> Finding:
         genesis = read_genesis(path)
     except FileNotFoundError:
         return problem(
-            "genesis", f"no file {path}", "start the node once with --genesis, or: facechain network init"
+            "genesis",
+            f"{path} does not exist",
+            "start the node once with --genesis, or create a network with: facechain network init",
         )
     except (OSError, ConsensusError) as error:
-        return problem("genesis", f"{path}: {error}", "get the file again from whoever founded the network")
-    return good("genesis", f"network {genesis.name} {genesis.network_id.hex()}")
+        return problem("genesis", f"{path}: {error}", "get the file again from whoever created the network")
+    return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
 
 
 def _disk(config: NodeConfig) -> Finding:
@@ -148,7 +150,7 @@ def _disk(config: NodeConfig) -> Finding:
     found = f"{free / 2**30:.1f} GiB free"
     if free < needed:
         return warning(
-            "disk", found, f"make room: {needed / 2**30:.1f} GiB are enough for growth and an upgrade"
+            "disk", found, f"free disk space: {needed / 2**30:.1f} GiB are enough for growth and an upgrade"
         )
     return good("disk", found)
 
@@ -164,11 +166,11 @@ def _descriptors(config: NodeConfig) -> Finding:
 
 def _mining_key(config: NodeConfig) -> Finding:
     if config.mining_key is None:
-        return problem("mining key", "none", "name it with mining_key, or mine = false")
+        return problem("mining key", "none", "set mining_key, or set mine = false")
     is_path = "/" in config.mining_key or config.mining_key.endswith(SUFFIX)
     path = Path(config.mining_key) if is_path else Keystore(config.layout.keys).path(config.mining_key)
     if not path.is_file():
-        return problem("mining key", f"no file {path}", "facechain key list shows the keys")
+        return problem("mining key", f"{path} does not exist", "list the keys with: facechain key list")
     return good("mining key", str(path))
 
 
@@ -182,8 +184,8 @@ def _clock(config: NodeConfig, now_ms: int) -> Finding:
         return good("clock", "no block yet to compare it with")
     if tip is not None and tip.header.time_ms > now_ms:
         behind = timedelta(seconds=(tip.header.time_ms - now_ms) // 1_000)
-        return problem("clock", f"the newest block is {behind} ahead of it", MEND)
-    return good("clock", "after the newest block")
+        return problem("clock", f"the newest block is {behind} ahead of this machine's clock", MEND)
+    return good("clock", "not behind the newest block")
 
 
 def _port(name: str, endpoint: Endpoint) -> Finding:
@@ -191,7 +193,9 @@ def _port(name: str, endpoint: Endpoint) -> Finding:
     try:
         socket.create_server((endpoint.host, endpoint.port), family=family).close()
     except OSError as error:
-        return problem(name, f"{endpoint}: {error.strerror}", "end the other program, or choose another port")
+        return problem(
+            name, f"{endpoint}: {error.strerror}", "stop the other program, or choose another port"
+        )
     return good(name, f"{endpoint} is free")
 
 
@@ -200,5 +204,5 @@ def _peer(peer: Endpoint) -> Finding:
         socket.create_connection((peer.host, peer.port), CONNECT_SECONDS).close()
     except OSError as error:
         reason = "no answer in time" if isinstance(error, TimeoutError) else error.strerror or str(error)
-        return warning("peer", f"{peer}: {reason}", "ask its operator, or name another peer")
+        return warning("peer", f"{peer}: {reason}", "ask its operator, or add another peer")
     return good("peer", f"{peer} answers")

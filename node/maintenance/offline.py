@@ -128,7 +128,7 @@ def require_store(folder: Path) -> Path:
     """Return the data file of a store that exists; MaintenanceRefused otherwise."""
     path = folder / DATA_NAME
     if not path.is_file() or path.stat().st_size == 0:
-        raise MaintenanceRefused(f"{path}: expected a node's store, got nothing; check --data-dir")
+        raise MaintenanceRefused(f"there is no store at {path}; check --data-dir")
     return path
 
 
@@ -163,7 +163,7 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
 
 def never_begun(folder: Path | str) -> MaintenanceRefused:
     """Return the refusal of a store that was made and holds no chain: its first start was cut short."""
-    return MaintenanceRefused(f"{folder}: expected a chain, got a store that was never begun; start the node")
+    return MaintenanceRefused(f"the store in {folder} has no chain yet; start the node once")
 
 
 def _missing(folder: Path, bucket: str) -> StoreError:

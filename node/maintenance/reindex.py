@@ -69,7 +69,7 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
     with alone(folder):
         check_file(folder)
         if problem := find_damage(folder):
-            raise StoreCorrupt(folder / DATA_NAME, expected="sound pages", got=problem)
+            raise StoreCorrupt(folder / DATA_NAME, expected="undamaged pages", got=problem)
         with (
             new_file(folder) as work,
             ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,
@@ -81,7 +81,9 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
 
 def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed:
     if reader.get(Table.META, PRUNED_KEY):
-        raise MaintenanceRefused("reindex: expected all bodies, got a pruned store; remove it and sync again")
+        raise MaintenanceRefused(
+            "a pruned store cannot be reindexed, because block bodies are missing; remove it and sync again"
+        )
     with at("meta 'genesis'"):
         genesis = Genesis.decode(reader.get(Table.META, GENESIS_KEY) or b"")
     done = Reindexed()

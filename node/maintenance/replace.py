@@ -35,7 +35,7 @@ def new_file(folder: Path) -> Iterator[Path]:
     try:
         yield work
         if problem := find_damage(work):
-            raise StoreDamage(str(work / DATA_NAME), expected="sound pages", got=problem)
+            raise StoreDamage(str(work / DATA_NAME), expected="undamaged pages", got=problem)
         sync_file(work / DATA_NAME)
         (work / DATA_NAME).replace(folder / DATA_NAME)
         sync_folder(folder)
@@ -55,7 +55,7 @@ def require_room(folder: Path, size_bytes: int) -> None:
     free = disk.f_bavail * disk.f_frsize
     if free < size_bytes:
         raise MaintenanceRefused(
-            f"{folder}: expected {size_bytes} bytes of free disk for the new file, got {free}; free some space"
+            f"{folder} has {free:,} bytes free, but the new file needs {size_bytes:,}; free some space"
         )
 
 

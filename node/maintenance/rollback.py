@@ -114,8 +114,8 @@ def _found(reader: Reader, heights: Iterable[int], wanted: Collection[bytes]) ->
         missing -= {item.id for item in _statements(reader, height)}
     if missing:
         raise MaintenanceRefused(
-            "--drop: expected a statement of the blocks taken off or of the mempool, "
-            f"got {', '.join(sorted(item.hex() for item in missing))}"
+            "--drop names statements that are neither in the removed blocks nor in the mempool: "
+            f"{', '.join(sorted(item.hex() for item in missing))}"
         )
     return set(wanted)
 
@@ -156,20 +156,21 @@ def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
 
 def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None:
     if not 0 <= height <= top:
-        raise MaintenanceRefused(f"--to: expected a height from 0 to {top}, got {height}")
+        raise MaintenanceRefused(f"--to must be a height from 0 to {top}, not {height}")
     lowest = max(
         int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big") - 1,
         int.from_bytes(reader.get(Table.META, BASE_KEY) or b"", "big"),
     )
     if height < lowest:
         raise MaintenanceRefused(
-            f"--to: expected {lowest} or above, since what it takes to go further back is not in this store, "
-            f"got {height}; remove the store and sync again"
+            f"cannot roll back to {height}: this store has no undo data below height {lowest}; remove the "
+            "store and sync again"
         )
     checkpoint = int.from_bytes(reader.get(Table.META, CHECKPOINT_KEY) or b"", "big")
     if height < checkpoint and not force:
         raise MaintenanceRefused(
-            f"--to: expected the accepted checkpoint {checkpoint} or above, got {height}; add --force if you mean it"
+            f"--to {height} is below the accepted checkpoint at height {checkpoint}; add --force to roll "
+            "back anyway"
         )
 
 

@@ -57,13 +57,12 @@ def stop_node(store: Path, *, seconds: float) -> bool | None:
     with _lock_file(store) as lock, _process(number) as process:
         if process is None or lock is None or not _has_open(number, lock):
             raise MaintenanceRefused(
-                f"{store}: expected a node on this system, got {user} of another one; stop it where it was started"
+                f"{store} is used by {user} on another machine or in another container; stop it where it "
+                "was started"
             )
         words = Path(f"/proc/{number}/cmdline").read_bytes().split(b"\0")
         if not any(words[at : at + 2] == list(NODE_WORDS) for at in range(len(words))):
-            raise MaintenanceRefused(
-                f"{store}: expected a node, got {user}, which does something else with the store"
-            )
+            raise MaintenanceRefused(f"{store} is used by {user}, which is not a node")
         signal.pidfd_send_signal(process, signal.SIGTERM)
         poll = select.poll()
         poll.register(process, select.POLLIN)  # readable once the process has ended

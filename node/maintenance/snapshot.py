@@ -72,7 +72,7 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
     Works beside a running node. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
     """
     if out.exists():
-        raise MaintenanceRefused(f"{out}: expected a new file, got one that exists; choose another name")
+        raise MaintenanceRefused(f"{out} already exists; choose another name")
     with staged(out) as partial:
         with ReadOnlyStore.open(folder) as store, store.read() as reader, partial.open("wb") as file:
             height = reader.count(Table.ACTIVE) - 1
@@ -134,7 +134,7 @@ def import_snapshot(
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with InstanceLock.acquire(folder):
         if (folder / DATA_NAME).exists() and (folder / DATA_NAME).stat().st_size:
-            raise MaintenanceRefused(f"{folder}: expected no store, got one; choose another --data-dir")
+            raise MaintenanceRefused(f"{folder} already contains a store; choose another --data-dir")
         with file.open("rb") as source, new_file(folder) as work:
             frames = read_frames(source)
             with _named(file):
@@ -173,7 +173,8 @@ def _begin(frames: Iterator[tuple[Frame, bytes]], expected: bytes, network: byte
     genesis = Genesis.decode(_take(frames, Frame.GENESIS))
     if network is not None and genesis.network_id != network:
         raise MaintenanceRefused(
-            f"snapshot: expected network {network.hex()}, got {genesis.network_id.hex()}; check --data-dir"
+            f"the snapshot is of network {genesis.network_id.hex()}, but this data directory belongs to "
+            f"{network.hex()}; check --data-dir"
         )
     bound = _take(frames, Frame.TARGET)
     if len(bound) != _TARGET.size:
@@ -284,7 +285,7 @@ def _check_sealers(store: LmdbStore, begun: _Import) -> None:
             if not state.role(SEALING_ROLE, producer).holds_at(sealed.height):
                 raise DecodeError(
                     f"header at height {sealed.height}",
-                    expected=f"a seal by a {SEALING_ROLE.label}",
+                    expected=f"a signature by a {SEALING_ROLE.label}",
                     got=producer.hex(),
                 )
 

@@ -70,7 +70,7 @@ def verify_reader(reader: Reader, report: Verification, progress: Progress, *, n
     for part in _parts(report.level):
         part(job)
     report.not_checked += [
-        f"{reader.count(table)} rows of '{table}': nothing commits to them" for table in NOT_CHECKED
+        f"{reader.count(table)} rows of '{table}': no hash on the chain covers them" for table in NOT_CHECKED
     ]
 
 
@@ -92,7 +92,7 @@ def _check_pages(folder: Path, report: Verification, progress: Progress) -> None
     size = path.stat().st_size
     progress("pages", 0, size)
     if problem := find_damage(folder):
-        raise StoreCorrupt(path, expected="sound pages", got=problem)
+        raise StoreCorrupt(path, expected="undamaged pages", got=problem)
     progress("pages", size, size)
     report.note(Level.FILE, "data file: structure of every page in use, and the list of free pages", 1, size)
 
@@ -121,7 +121,7 @@ def _check_tip(name: str, reader: Reader, report: Verification, progress: Progre
     report.note(Level.OPEN, "schema, network and tip", 1)
     if report.level >= Level.STATE and report.pruned_below:
         raise MaintenanceRefused(
-            f"level {int(Level.STATE)}: expected all bodies, got a store that was pruned below "
+            f"level {int(Level.STATE)} needs all block bodies, but this store was pruned below height "
             f"{report.pruned_below}; use --level {int(Level.INDEXES)}"
         )
     return Job(reader=reader, genesis=genesis, report=report, progress=progress)

@@ -41,7 +41,7 @@ def check_headers(job: Job) -> None:
     job.progress("headers", len(headers), len(headers))
     _check_active(job, {sealed.hash: (sealed, flags) for sealed, flags in headers})
     _check_marks(job, tree)
-    what = "headers: hash, link, height, work, time and seal"
+    what = "headers: hash, link, height, work, time and signature"
     job.report.note(Level.FILE, what, len(headers), len(headers) * ROW_BYTES)
 
 

@@ -75,7 +75,9 @@ def check_indexes(job: Job) -> None:
         if expected != got:
             raise StoreDamage(f"table '{table}'", expected=f"{expected} rows", got=f"{got} rows")
     job.report.note(
-        Level.INDEXES, "index rows: derived from bodies, looked up, none besides", sum(counted.values())
+        Level.INDEXES,
+        "index rows: recomputed from the bodies and compared, no extra rows",
+        sum(counted.values()),
     )
     note_runs(job, runs.finish())
 
@@ -113,5 +115,7 @@ def _check_dropped(job: Job, found: RowSum) -> Counter[str]:
         counted[Table.LOOKS] += 1
     kept = RowSum.decode(job.reader.get(Table.META, PRUNED_ROWS_KEY))
     check_same("sum over index rows of dropped bodies", kept.encode(), found.encode())
-    job.report.note(Level.INDEXES, "index rows of dropped payloads: against their kept sum", found.count)
+    job.report.note(
+        Level.INDEXES, "index rows of dropped payloads: compared with their stored checksum", found.count
+    )
     return counted

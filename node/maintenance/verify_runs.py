@@ -124,7 +124,7 @@ def check_committed(reader: Reader) -> int:
 
 def note_runs(job: Job, rows: int) -> None:
     """Say in the report what was checked."""
-    what = "record index: every run made again from bodies and compared, its directory, nothing besides"
+    what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
     job.report.note(Level.INDEXES, what, rows)
     committed = "record index: the root of every run that the chain commits to"
     job.report.note(Level.INDEXES, committed, check_committed(job.reader))

@@ -82,7 +82,7 @@ def check_state(job: Job) -> None:
     expected, got = tip - base + has_genesis_undo, job.reader.count(Table.UNDO)
     if expected != got:
         raise StoreDamage("table 'undo'", expected=f"{expected} rows", got=f"{got} rows")
-    what = "undo data: taken back block by block, every value and every state root on the way"
+    what = "undo data: applied block by block, checking every value and state root"
     job.report.note(Level.INDEXES, what, got, size)
     rows = sum(job.reader.count(bucket) for bucket in Bucket)
     job.report.note(Level.INDEXES, "state: every entry and tree node, by undo data and state roots", rows)

@@ -291,7 +291,8 @@ class MinerController:
         if not self._said_it_waits:
             self._said_it_waits = True
             log.warning(
-                "mining waits: key %s may not seal block %d (it needs the role %s and room in the producer share)",
+                "mining is paused: key %s may not sign block %d (it needs the role %s and must stay within "
+                "the producer share)",
                 self._key.public.hex(),
                 situation.height,
                 SEALING_ROLE.label,
@@ -343,7 +344,7 @@ class MinerController:
         self.blocks_sealed += len(blocks)
         for block in blocks:
             log.info(
-                "sealed block %d %s with %d statements",
+                "mined block %d %s with %d statements",
                 block.header.height,
                 block.hash.hex(),
                 len(block.body.statements),

@@ -117,7 +117,8 @@ class EquivocationWatch:
 
     def _on_found(self, found: Equivocation) -> None:
         _log.warning(
-            "key %s said two things in one place (%s %d): %s and %s; see docs/troubleshooting.md, 'Equivocation'",
+            "key %s signed two conflicting items for one position (%s %d): %s and %s; see "
+            "docs/troubleshooting.md, 'Equivocation'",
             *(found.key.hex(), found.kind, found.number, found.first.hex(), found.second.hex()),
         )
         self.tell(found)

@@ -230,7 +230,7 @@ class PeerHub:
         victim = self._door.choose_victim(inbound)
         if victim is None:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
-        _log.info("peer %s:%d makes room for %s:%d", *victim.connection.remote, *newcomer.remote)
+        _log.info("peer %s:%d is disconnected to admit %s:%d", *victim.connection.remote, *newcomer.remote)
         self._door.counts.evictions += 1
         self.end(victim, Reason.TOO_MANY_CONNECTIONS, "another connection took this place")
         return True
@@ -318,7 +318,8 @@ class PeerHub:
             link = max(waiting, key=lambda item: waiting[item])
             total -= waiting.pop(link)
             _log.info(
-                "peer %s:%d lets most wait to be read, and all together too much", *link.connection.remote
+                "peer %s:%d has the most unread data, and the total for all peers is over the limit",
+                *link.connection.remote,
             )
             link.give_up()
 

@@ -259,8 +259,8 @@ def load_config(
     values = _from_file(found) if found.exists() else {}
     if values.get("data_dir", root) != root:
         raise ConfigError(
-            f"{found}: data_dir: expected {root}, where the file is, got {values['data_dir']}; "
-            "remove the line, or name the file with --config"
+            f"{found} sets data_dir to {values['data_dir']}, but the file is in {root}; remove the line, or "
+            "name the file with --config"
         )
     return NodeConfig(**{**values, **top, "data_dir": root})
 
@@ -324,17 +324,15 @@ def _from_file(path: Path) -> dict[str, Any]:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
         if len(data) > MAX_FILE_BYTES:
-            raise ConfigError(f"{path}: expected at most {MAX_FILE_BYTES} bytes, got more")
+            raise ConfigError(f"{path} is too large for a settings file: the limit is {MAX_FILE_BYTES} bytes")
         table = read_toml(data)
     except OSError as error:
-        raise ConfigError(
-            f"{path}: expected a readable file, got {error.strerror}; check --config"
-        ) from error
+        raise ConfigError(f"cannot read {path}: {error.strerror}; check --config") from error
     except UnicodeDecodeError as error:
-        raise ConfigError(f"{path}: expected UTF-8 text, got {unreadable_byte(error)}") from error
+        raise ConfigError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
     except (ValueError, RecursionError) as error:
         # Not only the parser's own class: a number of 5,000 digits, or 1,000 brackets within each other.
-        raise ConfigError(f"{path}: expected TOML, got a syntax error: {error}") from error
+        raise ConfigError(f"{path} is not valid TOML: {error}") from error
     for key in table:
         _check_known(key, str(path), SETTINGS)
     return {
@@ -355,7 +353,7 @@ def _check_known(key: str, place: str, known: Mapping[str, object]) -> None:
     if key in known:
         return
     near = difflib.get_close_matches(key[:GOT_CHARACTERS_MAX], known, n=1, cutoff=0.0)
-    raise ConfigError(f"{place}: expected a known setting, got {_shown(key)}; did you mean {near[0]!r}?")
+    raise ConfigError(f"{place}: unknown setting {_shown(key)}; did you mean {near[0]!r}?")
 
 
 def _shown(value: object) -> str:

@@ -135,15 +135,14 @@ class DataDir:
                 folder.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
             except OSError as error:
                 raise DataDirError(
-                    f"{folder}: expected a folder that can be made, got {error.strerror}; "
-                    "choose another --data-dir"
+                    f"cannot create the folder {folder}: {error.strerror}; choose another --data-dir"
                 ) from error
         for folder in (self.store, self.keys):
             mode = stat.S_IMODE(folder.stat().st_mode)
             if mode & _OTHERS:
-                raise DataDirError(f"{folder}: expected mode 0700, got {mode:04o}; run: chmod 700 {folder}")
+                raise DataDirError(
+                    f"{folder} is accessible to other users (mode {mode:04o}); run: chmod 700 {folder}"
+                )
         if not os.access(self.root, os.W_OK | os.X_OK):
-            raise DataDirError(
-                f"{self.root}: expected a folder that this user can write; choose another --data-dir"
-            )
+            raise DataDirError(f"this user cannot write to {self.root}; choose another --data-dir")
         return self

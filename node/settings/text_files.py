@@ -51,4 +51,6 @@ def read_toml(data: bytes) -> dict[str, Any]:
         if odd is None:
             raise
         line = text.count("\n", 0, odd.start()) + 1
-        raise ValueError(f"{error}; type the {unicodedata.name(odd[0])} in line {line} anew") from error
+        raise ValueError(
+            f"{error}; replace the {unicodedata.name(odd[0])} in line {line} with a plain character"
+        ) from error

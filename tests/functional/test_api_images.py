@@ -168,6 +168,6 @@ def test_a_token_takes_a_key_and_keeps_it_locked(
     (data_dir / "tokens/museum.json").write_text(kept.replace(SUBMITTER.public.hex(), STRANGER.public.hex()))
     assert Tokens(data_dir / "tokens").signer(f"Bearer {token}") is None
     assert (
-        "expected --scope submit"
+        "--key works only with --scope submit"
         in failure(capsys, "node", "token", "new", "x", "--scope", "read", "--key", "sam")[1]
     )

@@ -179,7 +179,7 @@ async def test_a_taken_port_is_one_clear_error() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         async with LoneNode() as node:
-            with pytest.raises(ApiListenError, match=f"127.0.0.1:{port}: expected a free address"):
+            with pytest.raises(ApiListenError, match=f"the API cannot listen on 127.0.0.1:{port}: "):
                 await ApiServer(node, ApiConfig(token=TOKEN, port=port)).__aenter__()
 
 
@@ -261,7 +261,7 @@ def test_an_open_or_empty_token_file_is_refused(tmp_path: Path) -> None:
         load_or_create_token(path)
     path.write_text("short")
     path.chmod(0o600)
-    with pytest.raises(TokenFileError, match="expected 32 or more"):
+    with pytest.raises(TokenFileError, match="must have 32 or more"):
         load_or_create_token(path)
 
 

@@ -108,7 +108,7 @@ def test_prompt_makes_and_opens_a_key_and_echoes_nothing(tmp_path: Path) -> None
     )
     code, screen = at_terminal(command, (("Passphrase of key alice", "wrong"),), environment(data_dir))
     assert code == 5
-    assert "expected its passphrase, got another one" in screen
+    assert "wrong passphrase for key" in screen
     assert not genesis.exists()
     code, screen = at_terminal(command, (("Passphrase of key alice", PASSPHRASE),), environment(data_dir))
     assert code == 0, screen
@@ -130,8 +130,8 @@ def test_passphrases_that_differ_are_asked_for_again(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "arguments, code, message",
     [
-        (("key", "show", "nobody"), 1, r"error: key 'nobody': expected a key file at .*, got none; .*"),
-        (("key", "new", "bad/name"), 3, r"error: key name: expected .*, got 'bad/name'"),
+        (("key", "show", "nobody"), 1, r"error: key 'nobody' not found: there is no file .*; .*"),
+        (("key", "new", "bad/name"), 3, r"error: 'bad/name' is not a valid key name; use .*"),
         (("key", "new", "alice"), 3, r"error: new passphrase for key alice: expected .*; .*"),
     ],
 )
@@ -165,7 +165,7 @@ def test_wrong_passphrase_is_refused_in_one_line(tmp_path: Path) -> None:
     )
     done = facechain(tmp_path, *command, FACECHAIN_PASSPHRASE="wrong")
     assert (done.returncode, done.stdout) == (5, "")
-    assert done.stderr == "error: key 'alice': expected its passphrase, got another one; try again\n"
+    assert done.stderr == "error: wrong passphrase for key 'alice'; try again\n"
 
 
 def test_every_option_has_an_environment_variable(tmp_path: Path) -> None:

@@ -86,5 +86,5 @@ def test_a_rolled_back_and_a_pruned_node_go_on_and_damage_is_exit_code_2(network
 def test_no_store_is_one_clear_line(tmp_path: Path) -> None:
     done = run_command("db", "verify", "--data-dir", str(tmp_path / "nothing"))
     assert done.returncode == 5
-    assert "expected a node's store" in error_line(done)
+    assert "there is no store at" in error_line(done)
     assert not (tmp_path / "nothing").exists()

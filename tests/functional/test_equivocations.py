@@ -79,7 +79,7 @@ async def test_the_api_shows_who_sealed_two_blocks_on_one_parent(caplog: pytest.
         assert 'id="equivocations"' in shown
         assert one.hash.hex() in shown
         assert two.hash.hex() in shown
-    (record,) = [item for item in caplog.records if "said two things" in item.getMessage()]
+    (record,) = [item for item in caplog.records if "signed two conflicting items" in item.getMessage()]
     assert record.levelname == "WARNING"
 
 

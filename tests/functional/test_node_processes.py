@@ -135,9 +135,9 @@ def test_a_peer_of_another_network_is_one_clear_line(network: NetworkRecord, tmp
     "text, words",
     [
         ("listen = 7440\n", ("listen", "expected HOST:PORT", "7440")),
-        ("listen = \n", ("expected TOML", "line 1")),
+        ("listen = \n", ("is not valid TOML", "line 1")),
         ("minig = true\n", ("'minig'", "did you mean")),
-        ("\x00\xff", ("expected",)),
+        ("\x00\xff", ("is not valid TOML",)),
     ],
     ids=["type", "syntax", "unknown", "binary"],
 )

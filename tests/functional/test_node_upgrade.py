@@ -54,7 +54,7 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
             assert node.process is not None
             assert node.process.wait(STOP_SECONDS) == ExitCode.OUTDATED
             log = (node.data_dir / "output.log").read_text()
-            assert f"protocol version 3 is scheduled for block {height} and not known here" in log
+            assert f"protocol version 3 is scheduled for block {height} but is not supported" in log
             assert log.splitlines()[-1].startswith(
                 f"error: upgrade-needed: block {height}: expected software that"
             )

@@ -22,14 +22,14 @@ def test_a_node_is_asked_examined_stopped_and_restored(tmp_path: Path) -> None:
     with NodeProcess(folder, network.genesis_file) as node:
         status = run_command("node", "status", "--api", node.api)
         assert status.returncode == 0, status.stderr
-        assert "0, as far as the network" in status.stdout
+        assert "0, up to date" in status.stdout
         found = findings(folder)
-        assert f"process {node.pid} runs, at height 0" in found["node"]["found"]
+        assert f"process {node.pid} is running, at height 0" in found["node"]["found"]
         assert found["peers"]["state"] == "warning"
         assert run_command("db", "backup", "--out", str(copy), "--data-dir", str(folder)).returncode == 0
         assert run_command("node", "stop", "--data-dir", str(folder)).returncode == 0
         assert node.end() == 0
-    assert "expected a running node, got none" in error_line(
+    assert f"no node is running in {folder}" in error_line(
         run_command("node", "stop", "--data-dir", str(folder))
     )
     refused = run_command("db", "restore", str(copy), "--data-dir", str(folder))

@@ -83,7 +83,7 @@ def test_commands_say_what_is_wrong(network: NetworkRecord, silent: str) -> None
         assert "HOST:PORT" in peers(node, "add", "nonsense", code=5)
         assert "peer-not-found" in peers(node, "remove", "192.0.2.1:1", code=1)
         assert "ban-not-found" in peers(node, "unban", "192.0.2.1", code=1)
-        assert "a number and s, m, h or d" in peers(node, "ban", "192.0.2.1", "--for", "soon", code=3)
+        assert "a number followed by s, m, h or d" in peers(node, "ban", "192.0.2.1", "--for", "soon", code=3)
         assert "node key" in peers(node, "ban", "192.0.2.1/8", code=5)
         (node.data_dir / "admin-token").rename(node.data_dir / "moved")
         error = peers(node, "ban", "192.0.2.1", code=5)

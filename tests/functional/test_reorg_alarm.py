@@ -91,7 +91,7 @@ async def test_shallow_ones_are_counted_and_deep_ones_raise_the_alarm(
             ):
                 assert f"\nfacechain_{name} {number}.0\n" in metrics
         (record,) = [record for record in caplog.records if record.levelname == "CRITICAL"]
-        assert "2 blocks above height 1 went off the chain" in record.getMessage()
+        assert "2 blocks above height 1 were replaced" in record.getMessage()
         assert two[-1].hash.hex() in record.getMessage()
 
 

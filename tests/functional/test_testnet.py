@@ -112,7 +112,7 @@ def test_the_foreground_ends_with_everything_it_made(root: Path, number: signal.
         lines = []
         for line in process.stderr:
             lines.append(line)
-            if line.startswith("end it with Ctrl-C"):
+            if line.startswith("stop it with Ctrl-C"):
                 break
         assert len(processes_of(root)) == 4, lines  # two nodes, this command, and what waits for its end
         process.send_signal(number)
@@ -135,7 +135,7 @@ def start_up(root: Path, *arguments: str) -> subprocess.Popen[str]:
     )
     assert process.stderr is not None
     for line in process.stderr:
-        if line.startswith("end it with Ctrl-C"):
+        if line.startswith("stop it with Ctrl-C"):
             break
     return process
 
@@ -160,7 +160,7 @@ def test_what_nobody_could_clear_is_cleared_by_the_next_one(root: Path) -> None:
             os.kill(pid, signal.SIGKILL)
     again = run_testnet("up", "--nodes", "1", "--keep", root=root)
     assert again.returncode == 0, again.stderr
-    assert f"clearing what a 'testnet up' that was killed (process {process.pid}) left" in again.stderr
+    assert f"left behind by a killed 'testnet up' (process {process.pid})" in again.stderr
     assert TrialNetwork.open(root).record.network_id != network.record.network_id
     assert not first & set(processes_of(root))
 
@@ -171,7 +171,7 @@ def test_what_another_command_restarted_ends_with_the_foreground(root: Path) -> 
         assert run_testnet("kill", "node-2", root=root).returncode == 0
         assert process.stderr.readline().startswith("node-2 ended: ")
         assert run_testnet("restart", "node-2", root=root).returncode == 0
-        assert process.stderr.readline() == "node-2 runs again\n"
+        assert process.stderr.readline() == "node-2 is running again\n"
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=200)
     assert (process.returncode, err) == (0, f"ended 2 nodes and removed {root}\n")
@@ -242,9 +242,7 @@ def _read_until(controller: int, process: subprocess.Popen[bytes], done: Any) ->
 def test_a_node_that_dies_at_its_start_says_why(root: Path) -> None:
     network = TrialNetwork.found(root, count=2, mines=False)
     (root / "node-2" / "config.toml").write_text("color = 1\n")
-    with pytest.raises(
-        RefusedError, match=r"node-2: expected a node that starts, got exit code 3: .*'color'"
-    ):
+    with pytest.raises(RefusedError, match=r"node-2 failed to start, with exit code 3: .*'color'"):
         network.start_all()
     network.stop()
     assert network.remove()

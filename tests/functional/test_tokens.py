@@ -52,11 +52,10 @@ def test_tokens_are_listed_by_name_and_bad_names_are_refused(tmp_path: Path, cap
         {"name": "museum", "scope": "submit", "key": None}
     ]
     assert (
-        "expected a new name, got one that is taken"
-        in failure(capsys, "node", "token", "new", "museum", *there)[1]
+        "already exists; choose another name" in failure(capsys, "node", "token", "new", "museum", *there)[1]
     )
     assert failure(capsys, "node", "token", "drop", "other", *there)[0] == 1
-    assert "expected letters" in failure(capsys, "node", "token", "new", "../x", *there)[1]
+    assert "is not a valid token name" in failure(capsys, "node", "token", "new", "../x", *there)[1]
     (tmp_path / "tokens/museum.json").chmod(0o644)
     assert "chmod 600" in failure(capsys, "node", "token", "list", *there)[1]
 
@@ -69,6 +68,6 @@ def test_a_damaged_file_is_named(content: str, tmp_path: Path, capsys: Capture) 
     capsys.readouterr()
     (tmp_path / "tokens/museum.json").write_text(content)
     assert (
-        "museum.json: expected a token as"
+        "museum.json is not a token file"
         in failure(capsys, "node", "token", "list", "--data-dir", str(tmp_path))[1]
     )

@@ -109,20 +109,18 @@ def test_a_grant_needs_the_author_a_viewer_and_a_key(ready: dict[str, Any], caps
     refused(capsys, 3, "BATCH: expected 64 hex digits", *grant(ready, batch="ab"))
     refused(capsys, 3, "expected 32 bytes, got 31", *grant(ready, content=str(folder / "short.key")))
     refused(capsys, 3, "expected 32 bytes, got more", *grant(ready, content=str(folder / "long.key")))
-    refused(capsys, 5, "expected mode 0600, got 0644", *grant(ready, content=str(folder / "open.key")))
+    refused(capsys, 5, "other users (mode 0644)", *grant(ready, content=str(folder / "open.key")))
 
 
 def test_a_grant_opens_for_its_viewer_alone(ready: dict[str, Any], capsys: Capture) -> None:
     receipt = output(capsys, *grant(ready))
     output(capsys, "view", "key", "--out", str(ready["folder"] / "other.pem"), "--no-passphrase")
-    refused(
-        capsys, 2, "wrapped key: expected one for this viewer", *opened(ready, receipt["id"], "other.pem")
-    )
+    refused(capsys, 2, "it was not encrypted for this viewer", *opened(ready, receipt["id"], "other.pem"))
     refused(
         capsys,
         3,
         "expected the id of a view grant, got that of kind image-batch",
         *opened(ready, ready["batch"]),
     )
-    refused(capsys, 1, "is not held by this node", *opened(ready, "ab" * 32))
+    refused(capsys, 1, "is not stored on this node", *opened(ready, "ab" * 32))
     assert not (ready["folder"] / "out.key").exists()

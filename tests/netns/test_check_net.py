@@ -101,7 +101,8 @@ def test_what_is_missing_is_named(tmp_path: Path) -> None:
         out, err = process.communicate(timeout=RUN_SECONDS)
     assert (process.returncode, out) == (5, "")
     assert (
-        "got none called ip, iptables, iptables-restore, nsenter, unshare, mount, setpriv; on Debian" in err
+        "are not installed: ip, iptables, iptables-restore, nsenter, unshare, mount, setpriv; on Debian"
+        in err
     )
     assert "apt-get install iproute2 iptables mount util-linux" in err
 

@@ -112,7 +112,7 @@ def test_killed_it_leaves_no_host(root: Path) -> None:
     ) as process:
         assert process.stderr is not None
         for line in process.stderr:
-            if line.startswith("end it with Ctrl-C"):
+            if line.startswith("stop it with Ctrl-C"):
                 break
         lan = Lan(number=number_of(root))
         assert len(lan.processes()) == 2
@@ -135,8 +135,8 @@ def test_the_next_network_clears_what_is_nobodys(tmp_path: Path, capsys: pytest.
             assert len(busy.namespaces()) == 2
             said = capsys.readouterr().err
             assert f"removed: namespaces facechain-{left.number}-*" in said
-            assert f"left alone: namespaces facechain-{busy.number}-*" in said
-            assert f"in them: {process.pid}" in said
+            assert f"not removed: namespaces facechain-{busy.number}-*" in said
+            assert f"still use them: {process.pid}" in said
             process.kill()
         with only_one_at_work():
             Lan(number=record.lan or 0).remove()
@@ -182,7 +182,7 @@ def test_a_host_reaches_those_that_are_not_shut_out() -> None:
 def test_who_is_not_root_is_told_so(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: f"/usr/sbin/{name}")
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    with pytest.raises(RefusedError, match="expected root, got user 1000; run it with sudo"):
+    with pytest.raises(RefusedError, match="only root can create network namespaces; run it with sudo"):
         require()
     with pytest.raises(RefusedError):
         TrialNetwork.found(root, count=1, mines=False, namespaces=True)
@@ -199,5 +199,5 @@ def test_without_the_programs_it_says_which(root: Path, tmp_path: Path) -> None:
         timeout=UP_SECONDS,
     )
     assert done.returncode == 5
-    assert "got none called ip, iptables, iptables-restore, nsenter, unshare" in error_line(done)
+    assert "are not installed: ip, iptables, iptables-restore, nsenter, unshare" in error_line(done)
     assert not root.exists()

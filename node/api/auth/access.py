@@ -38,7 +38,8 @@ class AdminAccess:
             raise ApiProblem(
                 403,
                 "admin-elsewhere",
-                f"expected a request from the node's own machine or an address of its setting api_admin, got {remote}",
+                "this route accepts requests only from the node's own machine or an address in the setting "
+                f"api_admin, not from {remote}",
                 got=remote,
             )
         given = request.headers.get("Authorization", "")
@@ -61,8 +62,7 @@ def token_required(code: str, what: str, given: str) -> ApiProblem:
     return ApiProblem(
         401,
         code,
-        f"expected the node's {what} in its data directory), or one that 'facechain node token new' made there, "
-        f"as 'Authorization: Bearer …', "
-        f"got {'another one' if given else 'none'}",
+        f"the token is {'not valid' if given else 'missing'}; send 'Authorization: Bearer TOKEN' with the "
+        f"node's {what} in its data directory), or with a token from 'facechain node token new'",
         headers={"WWW-Authenticate": CHALLENGE},
     )

@@ -39,7 +39,7 @@ class SealedSigner:
         try:
             return LedgerKey.from_seed(_cipher(token).decrypt(NONCE, self.box, self.public))
         except InvalidTag as error:
-            raise ValueError("sealed key: expected the one of this token") from error
+            raise ValueError("the encrypted signing key does not belong to this token") from error
 
 
 def _cipher(token: bytes) -> ChaCha20Poly1305:

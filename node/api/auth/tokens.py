@@ -84,7 +84,7 @@ class Tokens:
         try:
             return found.signer.open(given)
         except ValueError as error:
-            _log.warning("token %s signs nothing: %s", found.name, error)
+            _log.warning("token %s cannot sign: %s", found.name, error)
             return None
 
     def _find(self, given: bytes) -> NamedToken | None:
@@ -112,7 +112,7 @@ class Tokens:
             try:
                 yield _read(path)
             except (TokenFileError, TooOpen, OSError) as error:
-                _log.warning("a token is not taken: %s", error)
+                _log.warning("a token file is ignored: %s", error)
 
     def add(self, name: str, scope: Scope, key: LedgerKey | None = None) -> str:
         """Make a token and return it: nobody can read it later. FileExistsError when the name is taken.
@@ -139,7 +139,7 @@ class Tokens:
 
     def _path(self, name: str) -> Path:
         if self._folder is None or not NAME.fullmatch(name):
-            raise TokenFileError(f"name of a token: expected letters, digits, '-', '_' and '.', got {name!r}")
+            raise TokenFileError(f"{name!r} is not a valid token name; use letters, digits, '-', '_' and '.'")
         return self._folder / f"{name}{SUFFIX}"
 
 
@@ -157,5 +157,5 @@ def _read(path: Path) -> NamedToken:
         return NamedToken(name=name, scope=scope, digest=digest, signer=signer)
     except (ValueError, TypeError, KeyError, RecursionError) as error:
         raise TokenFileError(
-            f"{path}: expected a token as 'facechain node token new' writes it, got {error!r}; remove the file"
+            f"{path} is not a token file from 'facechain node token new' ({error!r}); remove the file"
         ) from error

@@ -179,7 +179,7 @@ class ObjectFolder:
             raise ApiProblem(
                 422,
                 "object-mismatch",
-                "the body does not hash to the name it was sent under",
+                "the hash of the body is not the hash in the URL",
                 expected=digest.hex(),
                 got=sha256(data).hex(),
             )
@@ -266,7 +266,7 @@ def no_room(error: OSError, size: int) -> ApiProblem:
     return ApiProblem(
         507,
         "object-folder",
-        f"expected room for images of {size} bytes, got: {error.strerror or error}",
+        f"cannot store {size:,} bytes of images: {error.strerror or error}",
         expected=size,
     )
 

@@ -123,7 +123,7 @@ def late_body(seconds: float) -> ApiProblem:
     return ApiProblem(
         408,
         "request-timeout",
-        f"expected the whole body within {seconds:g} s; send it again",
+        f"the request body did not arrive within {seconds:g} s; send it again",
         expected=seconds,
         headers={"Connection": "close", "Retry-After": str(RETRY_AFTER_SECONDS)},
     )

@@ -75,8 +75,8 @@ def not_public(digest: bytes) -> ApiProblem:
     return ApiProblem(
         403,
         "not-registered",
-        "expected the image of a public batch that is registered or waits here, or an encrypted one of a private "
-        "batch; submit the batch first",
+        "this file belongs to no batch on the chain or in this node's mempool (files of a private batch "
+        "must be encrypted); submit the batch first",
         got=digest.hex(),
     )
 

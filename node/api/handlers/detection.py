@@ -30,7 +30,7 @@ from ..views.watermarks import watermark_view
 from .context import ApiContext, context_of
 from .near_duplicates import compare_registered, search_near_duplicates
 
-DROPPED: Final = "it dropped the records of that block"
+DROPPED: Final = "it pruned the records of that block"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -67,7 +67,7 @@ async def get_events(request: web.Request) -> web.StreamResponse:
         raise ApiProblem(
             503,
             "too-many-listeners",
-            "every place of an event listener is taken; poll instead, or try again",
+            "this node has too many open event streams; poll instead, or try again",
             headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         ) from None
 

@@ -32,7 +32,7 @@ async def post_images(request: web.Request) -> web.Response:
         raise ApiProblem(
             503,
             "busy",
-            f"expected at most {REGISTRATIONS_MAX} batches at a time, got more; try again",
+            f"this node is busy: it registers at most {REGISTRATIONS_MAX} batches at a time; try again",
             headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     context.load.registrations += 1
@@ -67,6 +67,6 @@ def _own_address(request: web.Request) -> str:
     """Return where this very request came in, which is an address of this node that it can reach itself."""
     transport = request.transport
     if transport is None:
-        raise ConnectionResetError("the client went away")
+        raise ConnectionResetError("the client disconnected")
     host, port = transport.get_extra_info("sockname")[:2]
     return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"

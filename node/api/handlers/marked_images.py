@@ -78,7 +78,9 @@ async def get_marked_image(request: web.Request) -> web.Response:
 
 def _marking(context: ApiContext) -> MarkingPort:
     if context.config.marking is None:
-        raise ApiProblem(501, "marking-unavailable", "this node was started without the means to mark images")
+        raise ApiProblem(
+            501, "marking-unavailable", "this node was started without support for marking images"
+        )
     return context.config.marking
 
 

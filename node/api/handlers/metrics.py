@@ -21,10 +21,10 @@ PREFIX = "facechain"
 GAUGES = (
     ("height", "Height of the active tip"),
     ("best_header_height", "Height of the header with most work"),
-    ("best_known_height", "Height of the best chain that peers showed and that can be had"),
+    ("best_known_height", "Height of the best chain that is available from peers"),
     ("tip_time_ms", "As facechain_tip_time_seconds, in milliseconds"),
     ("syncing", "1 while the node catches up"),
-    ("progress", "Share of that chain whose bodies need not be downloaded any more"),
+    ("progress", "Share of that chain whose block bodies have been downloaded"),
     ("blocks_per_second", "Blocks connected per second while catching up"),
     ("peers", "Connected peers"),
     ("mining", "1 while the node mines"),
@@ -39,9 +39,9 @@ UPLOAD_GAUGES = (
     ("available", "0 while the S3-compatible image store does not answer"),
 )
 SYNC_GAUGES = (
-    ("behind_by", "Blocks of the best chain that can be had above the tip"),
-    ("bodies_missing", "Bodies on the way to that chain that are not here"),
-    ("headers_checked", "Height up to which a chain of little work was looked at"),
+    ("behind_by", "Blocks by which this node is behind the best available chain"),
+    ("bodies_missing", "Block bodies of that chain that are still missing"),
+    ("headers_checked", "Height up to which the headers of a low-work chain have been checked"),
 )
 """Numbers of the status's `sync` part that are passed on."""
 
@@ -65,17 +65,17 @@ class _NodeCollector:
         )
         mempool = status["mempool"]
         yield GaugeMetricFamily(
-            f"{PREFIX}_mempool_statements", "Statements that wait", value=float(mempool["statements"])
+            f"{PREFIX}_mempool_statements", "Statements in the mempool", value=float(mempool["statements"])
         )
         yield GaugeMetricFamily(
-            f"{PREFIX}_mempool_bytes", "Bytes of statements that wait", value=float(mempool["bytes"])
+            f"{PREFIX}_mempool_bytes", "Bytes of statements in the mempool", value=float(mempool["bytes"])
         )
         yield GaugeMetricFamily(
             f"{PREFIX}_event_listeners", "Open event streams", value=float(len(self._node.events))
         )
         yield GaugeMetricFamily(
             f"{PREFIX}_store_failing",
-            "1 while the store takes no changes, as on a full disk",
+            "1 while the node cannot write to its store, as on a full disk",
             value=float(status["store"]["state"] != "ok"),
         )
         yield GaugeMetricFamily(
@@ -104,9 +104,9 @@ class _NodeCollector:
         yield from peer_families(self._node.peer_control)
         if self._objects is not None:
             yield GaugeMetricFamily(
-                f"{PREFIX}_object_bytes", "Bytes of held images", value=float(self._objects.size_bytes)
+                f"{PREFIX}_object_bytes", "Bytes of stored images", value=float(self._objects.size_bytes)
             )
-            yield GaugeMetricFamily(f"{PREFIX}_objects", "Held images", value=float(self._objects.count))
+            yield GaugeMetricFamily(f"{PREFIX}_objects", "Stored images", value=float(self._objects.count))
             yield GaugeMetricFamily(
                 f"{PREFIX}_objects_fetched",
                 "Of these, images that came from peers",
@@ -120,7 +120,7 @@ class _NodeCollector:
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
     """Yield what went off the chain, and what was not followed, since the node started."""
     for name, about, number in (
-        ("reorganisations", "Times that blocks left the active chain", "reorganisations"),
+        ("reorganisations", "Reorganisations of the active chain", "reorganisations"),
         ("reorganisation_blocks", "Blocks that left the active chain", "blocks"),
         ("deep_reorganisations", "Reorganisations of at least deep_reorg blocks", "deep"),
         (

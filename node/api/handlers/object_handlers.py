@@ -29,7 +29,9 @@ def held_objects(request: web.Request) -> ObjectFolder:
     """Return the folder of images; ApiProblem when this node keeps none."""
     objects = context_of(request).objects
     if objects is None:
-        raise ApiProblem(404, "objects-disabled", "this node keeps no images; start it with an object folder")
+        raise ApiProblem(
+            404, "objects-disabled", "this node stores no images; start it with an object folder"
+        )
     return objects
 
 

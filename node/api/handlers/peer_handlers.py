@@ -56,7 +56,7 @@ async def delete_peer(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "peer-not-found",
-            "expected a peer that was named or is connected, by its HOST:PORT in 'facechain peers list'",
+            "no such peer is added or connected; use its HOST:PORT as 'facechain peers list' shows it",
             got=str(endpoint),
         )
     return web.json_response({"peer": str(endpoint), "named": False})
@@ -94,7 +94,10 @@ async def delete_ban(request: web.Request) -> web.Response:
     pattern = _pattern(request.query.get("peer", ""))
     if not await context_of(request).node.peer_control.unban(pattern):
         raise ApiProblem(
-            404, "ban-not-found", "expected what a ban is about, as GET /v1/bans names it", got=str(pattern)
+            404,
+            "ban-not-found",
+            "there is no such ban; name the node key, address or network as GET /v1/bans shows it",
+            got=str(pattern),
         )
     return web.json_response({"peer": str(pattern), "banned": False})
 

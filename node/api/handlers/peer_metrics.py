@@ -26,7 +26,7 @@ def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
     addresses.add_metric(("new",), float(known - worked))
     addresses.add_metric(("tried",), float(worked))
     yield addresses
-    connections = GaugeMetricFamily(f"{PREFIX}_connections", "Connections by why they are", labels=("kind",))
+    connections = GaugeMetricFamily(f"{PREFIX}_connections", "Connections, by kind", labels=("kind",))
     present = peers.connections()
     for kind in (INBOUND, *(str(item) for item in DialKind)):
         connections.add_metric((kind,), float(present[kind]))
@@ -51,7 +51,9 @@ def _counters(peers: PeerAdmin) -> Iterator[Metric]:
             family.add_metric((reason,), float(number))
         yield family
     yield CounterMetricFamily(
-        f"{PREFIX}_evictions", "Inbound connections that made room for another", value=float(counts.evictions)
+        f"{PREFIX}_evictions",
+        "Inbound connections that were closed to admit another",
+        value=float(counts.evictions),
     )
     feelers = CounterMetricFamily(
         f"{PREFIX}_feelers", "Short connections to test an address", labels=("outcome",)
@@ -64,11 +66,13 @@ def _counters(peers: PeerAdmin) -> Iterator[Metric]:
 def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
     """Yield in how many places keys said two things since the node started, and how many keys did."""
     family = CounterMetricFamily(
-        f"{PREFIX}_equivocations", "Places in which a key sealed or signed two things", labels=("kind",)
+        f"{PREFIX}_equivocations",
+        "Equivocations: positions for which a key signed two blocks or statements",
+        labels=("kind",),
     )
     for kind, name in ((EquivocationKind.BLOCK, "blocks"), (EquivocationKind.STATEMENT, "statements")):
         family.add_metric((str(kind),), float(counts[name]))
     yield family
     yield GaugeMetricFamily(
-        f"{PREFIX}_equivocating_keys", "Keys with evidence of that", value=float(counts["keys"])
+        f"{PREFIX}_equivocating_keys", "Keys that have equivocated", value=float(counts["keys"])
     )

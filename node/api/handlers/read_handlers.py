@@ -319,7 +319,7 @@ async def get_object(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "object-not-available",
-            f"this node does not hold the image {digest.hex()}; that says nothing about its registration",
+            f"this node does not store the image {digest.hex()}; that says nothing about its registration",
             got=digest.hex(),
         )
     return web.Response(
@@ -346,7 +346,8 @@ async def get_health(request: web.Request) -> web.Response:
         raise ApiProblem(
             503,
             "store-unavailable",
-            f"the chain can be read to height {height}, but the store takes no changes: {trouble.reason}",
+            f"the chain can be read to height {height}, but the node cannot write to its store: "
+            f"{trouble.reason}",
             headers={"Retry-After": str(RETRY_AFTER_SECONDS)},
         )
     clock = context.node.clock_trouble()

@@ -117,7 +117,7 @@ async def get_manifest(request: web.Request) -> web.Response:
 
     store = await context.reader.run(find)
     if store is None:
-        text = "no registered picture that this node holds has a manifest of this name"
+        text = "no registered image that this node stores has a manifest of this name"
         raise not_found("manifest-not-found", text, got=name)
     return tagged(web.Response(body=newest_alone(store) if is_alone else store, content_type=MANIFEST))
 
@@ -138,7 +138,7 @@ async def _index(context: ApiContext) -> ManifestIndex:
     """Return the manifests here, all of them; 503 while there are too many new ones."""
     index = context.manifests
     if index is None:
-        raise ApiProblem(404, "objects-disabled", "this node keeps no images, so it has no manifests")
+        raise ApiProblem(404, "objects-disabled", "this node stores no images, so it has no manifests")
     try:
         async with asyncio.timeout(MANIFESTS_SECONDS):
             while not await context.reader.run(index.catch_up):

@@ -194,7 +194,7 @@ def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
     opened = snapshot.batches.open(snapshot.chain, place)
     if opened is None:
         raise not_found(
-            "evidence-unavailable", f"this node dropped the records of batch {batch.hex()}", got=batch.hex()
+            "evidence-unavailable", f"this node pruned the records of batch {batch.hex()}", got=batch.hex()
         )
     return place, opened
 

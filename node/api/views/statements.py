@@ -130,7 +130,7 @@ def statement_bytes(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> 
     if statement is None:
         raise not_found(
             STATEMENT_NOT_FOUND,
-            f"statement {statement_id.hex()} is not held by this node",
+            f"statement {statement_id.hex()} is not stored on this node",
             got=statement_id.hex(),
         )
     return statement.encode()

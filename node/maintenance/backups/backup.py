@@ -48,7 +48,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
     """
     source = require_store(layout.store)
     if out.exists() and any(out.iterdir()):
-        raise MaintenanceRefused(f"{out}: expected a new or empty folder, got one with files; choose another")
+        raise MaintenanceRefused(f"{out} is not empty; choose a new or empty folder")
     copy = DataDir(root=out)
     out.mkdir(mode=0o700, parents=True, exist_ok=True)
     size = source.stat().st_size
@@ -82,7 +82,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 def check_copy(copy: DataDir) -> Backup:
     """Return what a copied store holds; StoreDamage when its pages or its tip are not sound."""
     if problem := find_damage(copy.store):
-        raise StoreDamage(str(copy.store / DATA_NAME), expected="sound pages", got=problem)
+        raise StoreDamage(str(copy.store / DATA_NAME), expected="undamaged pages", got=problem)
     with ReadOnlyStore.open(copy.store) as store, store.read() as reader:
         tip = reader.get(Table.META, TIP_KEY) or b""
         height = reader.count(Table.ACTIVE) - 1

@@ -31,11 +31,11 @@ def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
     if source.genesis_file.exists() and layout.genesis_file.exists():
         theirs, ours = (read_genesis(item.genesis_file).network_id.hex() for item in (source, layout))
         if theirs != ours:
-            raise MaintenanceRefused(f"{backup}: expected a backup of network {ours}, got one of {theirs}")
+            raise MaintenanceRefused(
+                f"{backup} is a backup of network {theirs}, but this data directory belongs to {ours}"
+            )
     if (layout.store / DATA_NAME).exists() and not replace:
-        raise MaintenanceRefused(
-            f"{layout.store}: expected no store, got one; add --replace to lose what is in it"
-        )
+        raise MaintenanceRefused(f"{layout.store} already contains a store; add --replace to overwrite it")
     check_copy(source)
     with InstanceLock.acquire(layout.store), new_file(layout.store) as work:
         # First, so that no node starts on the store without its list of hidden images.

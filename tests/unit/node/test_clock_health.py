@@ -31,7 +31,7 @@ def test_a_clock_that_runs_is_right() -> None:
         assert clocks.trouble(tip_ms=clocks.wall()) is None
 
 
-@pytest.mark.parametrize("jump, way", [(HOUR_MS, "forth by 3,600 s"), (-HOUR_MS, "back by 3,600 s")])
+@pytest.mark.parametrize("jump, way", [(HOUR_MS, "forward by 3,600 s"), (-HOUR_MS, "back by 3,600 s")])
 def test_a_jump_is_believed_after_a_minute(jump, way) -> None:
     clocks = Clocks()
     clocks.set_by = jump
@@ -62,9 +62,9 @@ def test_a_tip_of_the_future_is_told_with_its_cure() -> None:
 @pytest.mark.parametrize(
     "peers, cure, pauses",
     [
-        (HOUR_MS, "set this machine's clock right", True),
-        (0, "the producer of those blocks has a wrong one", False),
-        (None, "set this machine's clock right", False),
+        (HOUR_MS, "correct this machine's clock", True),
+        (0, "the clock of those blocks' producer is wrong", False),
+        (None, "correct this machine's clock", False),
     ],
 )
 def test_peers_decide_whose_clock_is_wrong_when_blocks_come_from_the_future(peers, cure, pauses) -> None:

@@ -78,5 +78,5 @@ def test_a_repeated_warning_is_written_once_a_minute_with_a_count() -> None:
     assert said("disk full") == "disk full"
     assert [said("tip 1", logging.INFO) for _ in range(2)] == ["tip 1"] * 2
     now[0] = 61.0
-    assert said("accept failed") == "accept failed (and 3 times more since the last such line)"
+    assert said("accept failed") == "accept failed (repeated 3 more times since it was last logged)"
     assert said("accept failed") is None

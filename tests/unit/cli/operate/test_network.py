@@ -86,7 +86,7 @@ def test_roles_and_parameters_are_taken_over(tmp_path: Path) -> None:
 def test_a_network_without_a_producer_is_refused(tmp_path: Path, capsys: Capture) -> None:
     command = ["network", "init", "--name", "trial", "--admin", "alice", "--out", str(tmp_path / "g.json")]
     code, err = failure(capsys, *command)
-    assert (code, "--producer: expected at least one key that seals blocks, got none" in err) == (3, True)
+    assert (code, "a network needs at least one producer" in err) == (3, True)
     assert not (tmp_path / "g.json").exists()
 
 
@@ -97,7 +97,7 @@ def test_one_producer_s_key_can_stay_offline(tmp_path: Path, capsys: Capture) ->
     assert granted == {CAROL, FOREIGN}
     capsys.readouterr()
     code, err = failure(capsys, *init(tmp_path / "g.json", "--admin", "alice", "--reserve-producer", "carol"))
-    assert (code, "expected each key once" in err) == (3, True)
+    assert (code, "names the same key twice" in err) == (3, True)
 
 
 @pytest.mark.parametrize("version, producers, share", [(2, 3, (2, 3)), (2, 2, (0, 0)), (1, 3, (0, 0))])
@@ -144,7 +144,7 @@ def test_several_parties_sign_one_after_the_other(
     assert run(init(path, "--admin", "alice", "--admin", BOB.hex())) == 0
     assert "has not signed" in capsys.readouterr().out
     assert run(["network", "show", str(path)]) == 2
-    assert "got 1 of 2" in capsys.readouterr().err
+    assert "signed by only 1 of 2" in capsys.readouterr().err
     assert run(["network", "sign", str(path), "--key", "bob"]) == 0
     capsys.readouterr()
     assert run(["network", "show", str(path), "--json"]) == 0
@@ -156,7 +156,7 @@ def test_several_parties_sign_one_after_the_other(
 def test_the_quorum_is_more_than_half_of_the_administrators(tmp_path: Path, capsys: Capture) -> None:
     path, people = tmp_path / "genesis.json", ["--admin", "alice", "--admin", BOB.hex()]
     code, err = failure(capsys, *init(path, *people, "--param", "quorum=1"))
-    assert (code, "quorum: expected more than half of 2 administrators, got 1" in err) == (3, True)
+    assert (code, "a quorum of 1 is not more than half of 2 administrators" in err) == (3, True)
     assert run(init(path, *people)) == 0
     assert read_document(path).genesis.params.quorum == 2
 
@@ -166,7 +166,7 @@ def test_only_an_administrator_signs(tmp_path: Path, capsys: Capture) -> None:
     run(init(path, "--admin", "alice"))
     capsys.readouterr()
     code, err = failure(capsys, "network", "sign", str(path), "--key", "carol")
-    assert (code, f"expected the key of an administrator of {path}, got {CAROL.hex()}" in err) == (5, True)
+    assert (code, f"({CAROL.hex()}) is not an administrator in {path}" in err) == (5, True)
     assert "decode-error" not in err
 
 
@@ -192,15 +192,15 @@ def test_existing_file_is_kept(tmp_path: Path, capsys: Capture) -> None:
     path = tmp_path / "genesis.json"
     path.write_text("mine")
     code, err = failure(capsys, *init(path, "--admin", "alice"))
-    assert (code, "one genesis for good" in err) == (5, True)
+    assert (code, "a genesis file is never overwritten" in err) == (5, True)
     assert path.read_text() == "mine"
 
 
 @pytest.mark.parametrize(
     "more, message",
     [
-        (["--param", "speed=1"], "--param: expected NAME=VALUE"),
-        (["--param", "quorum"], "--param: expected NAME=VALUE"),
+        (["--param", "speed=1"], "--param 'speed=1' does not set a known parameter; write NAME=VALUE"),
+        (["--param", "quorum"], "--param 'quorum' does not set a known parameter; write NAME=VALUE"),
         (["--param", "quorum=two"], "a whole number"),
         (["--param", f"spacing-ms={2**64}"], "a whole number from 0 to 18446744073709551615"),
         (["--param", f"spacing-ms={10**40}"], "a whole number from 0 to 18446744073709551615"),

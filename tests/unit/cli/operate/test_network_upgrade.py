@@ -35,7 +35,7 @@ NUMBERS = ("--version", "3", "--height", "50")
 @pytest.mark.usefixtures("sealing")
 def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.CaptureFixture[str]) -> None:
     assert ask("propose", "alice", *NUMBERS) == 0
-    assert "request for an upgrade" in capsys.readouterr().out
+    assert "upgrade request" in capsys.readouterr().out
     (request,) = shown(capsys)["requests"]
     assert (request["version"], request["activation_height"], len(request["approvals"])) == (3, 50, 1)
     assert run(["network", "upgrade", "show"]) == 0
@@ -46,7 +46,8 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
     assert (view["block_version"], view["supported"], view["requests"]) == (1, [1, 2], [])
     assert run(["network", "upgrade", "show"]) == 0
     assert (
-        "version 3 from block 50 on (not known to this node: it will stop before)" in capsys.readouterr().out
+        "version 3 from block 50 on (not supported: this node will stop before that block)"
+        in capsys.readouterr().out
     )
     assert ask("cancel", "alice") == 0
     assert shown(capsys)["scheduled"] is not None
@@ -57,7 +58,7 @@ def test_two_administrators_schedule_a_version_and_take_it_back(capsys: pytest.C
 @pytest.mark.usefixtures("sealing")
 def test_what_cannot_be_asked_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     assert ask("cancel", "alice") == 5
-    assert "expected a scheduled version to take back, got none" in capsys.readouterr().err
+    assert "no protocol upgrade is scheduled" in capsys.readouterr().err
     assert ask("propose", "alice", "--version", "2", "--height", "1") == 5
     assert "state-conflict" in capsys.readouterr().err
     assert ask("propose", "carol", *NUMBERS) == 5

@@ -123,7 +123,7 @@ def test_export_under_a_new_passphrase(
     target = tmp_path / "copy.pem"
     output(capsys, "key", "export", "alice", "--out", str(target), "--new-passphrase")
     code, err = failure(capsys, "key", "import", "bob", str(target))
-    assert (code, "expected its passphrase, got another one" in err) == (5, True)
+    assert (code, "wrong passphrase for key" in err) == (5, True)
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "new")
     output(capsys, "key", "import", "bob", str(target))
 
@@ -147,7 +147,7 @@ def test_node_key_is_not_imported(tmp_path: Path, capsys: Capture) -> None:
     path = tmp_path / "node.pem"
     write_key_file(path, NodeKey.from_seed(SEED), None)
     code, err = failure(capsys, "key", "import", "alice", str(path))
-    assert (code, "expected a ledger key, got a node key" in err) == (5, True)
+    assert (code, "is a node key, but a ledger key is needed" in err) == (5, True)
 
 
 def test_list_shows_the_good_keys_beside_the_bad_ones(keystore: Keystore, capsys: Capture) -> None:

@@ -176,4 +176,4 @@ def test_node_key_does_not_sign_statements(node: ApiThread, data_dir: Path, caps
     path = data_dir / "node.pem"
     write_key_file(path, NodeKey.from_seed(b"\x01" * 32), None)
     code, err = failure(capsys, *propose(key=str(path)))
-    assert (code, "expected a ledger key, got a node key" in err) == (5, True)
+    assert (code, "is a node key, but a ledger key is needed" in err) == (5, True)

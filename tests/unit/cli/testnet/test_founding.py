@@ -73,14 +73,16 @@ def test_keys_are_for_their_owner_only(tmp_path: Path) -> None:
 
 def test_a_folder_with_other_files_is_refused_and_left_alone(tmp_path: Path) -> None:
     (tmp_path / "thesis.txt").write_text("years of work")
-    with pytest.raises(RefusedError, match="expected a new or empty folder, got other files"):
+    with pytest.raises(RefusedError, match="already contains other files"):
         found_testnet(tmp_path, count=1, mines=False)
     assert [path.name for path in tmp_path.iterdir()] == ["thesis.txt"]
 
 
 def test_a_folder_with_a_network_is_refused(tmp_path: Path) -> None:
     record = found_testnet(tmp_path, count=1, mines=False)
-    with pytest.raises(RefusedError, match="got a test network; end it with: facechain testnet down"):
+    with pytest.raises(
+        RefusedError, match="already contains a test network; stop it with: facechain testnet down"
+    ):
         found_testnet(tmp_path, count=1, mines=False)
     assert NetworkRecord.load(tmp_path) == record
 

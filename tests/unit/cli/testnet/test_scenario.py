@@ -84,10 +84,10 @@ def test_every_kind_of_step(tmp_path: Path) -> None:
         ("[[step]]\ndo = 'one-tip'\nwithin = '9'", "within: expected seconds"),
         ("[[step]]\ndo = 'partition'\ngroups = 'node-1'", "groups: expected lists"),
         ("[[step]]\ndo = 'partition'\ngroups = ['node-1']", "expected a list of names"),
-        ("[[step]]\ndo = 'partition'\ngroups = [['node-1'], ['node-1']]", "got node-1 twice"),
+        ("[[step]]\ndo = 'partition'\ngroups = [['node-1'], ['node-1']]", "node-1 is named twice"),
         (
             "[[step]]\ndo = 'partition'\ngroups = [['node-1', 'node-2', 'node-3', 'node-4']]",
-            "got all nodes in one",
+            "all nodes are in one group",
         ),
     ],
 )
@@ -99,7 +99,7 @@ def test_mistakes_are_named(tmp_path: Path, text: str, problem: str) -> None:
 def test_a_file_that_is_not_there_and_one_that_is_too_long(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="No such file"):
         read_scenario(tmp_path / "nothing.toml", NODES)
-    with pytest.raises(UsageError, match="expected at most"):
+    with pytest.raises(UsageError, match="is larger than 1048576 bytes"):
         read(tmp_path, "#" * (1 << 20) + "\n")
     with pytest.raises(UsageError, match="tables"):
         read(tmp_path, "[[step]]\ndo = 'heal'\n" * (MAX_STEPS + 1))

@@ -76,15 +76,15 @@ def test_a_fork_is_told_with_its_fork_point_and_depth() -> None:
     assert lines[7].split()[:5] == ["node-3", "398", SIDE.hex()[:8], "fork", "1"]
     assert lines[8].split()[:4] == ["node-4", "-", "no", "answer"]
     assert lines[9].startswith("1 fork, 1 node behind by at most 10")
-    assert lines[10] == "divided: nodes 1-2 | 3-4"
+    assert lines[10] == "partitioned: nodes 1-2 | 3-4"
 
 
 def test_keys_that_equivocated_are_counted_by_the_node_that_saw_most() -> None:
     views = [view("node-1", equivocators=1), view("node-2", equivocators=3), view("node-3", None)]
     branches = [branch({"node-1": 0, "node-2": 0})]
     assert [row[HEADINGS.index("EQUIVOCATORS")] for row in rows(views, branches)] == ["1", "3", "-"]
-    assert picture(views, branches)[-1] == "one tip; 3 keys equivocated; * seals blocks"
-    assert picture(views[:1], branches)[-1] == "one tip; 1 key equivocated; * seals blocks"
+    assert picture(views, branches)[-1] == "one tip; 3 keys equivocated; * mines blocks"
+    assert picture(views[:1], branches)[-1] == "one tip; 1 key equivocated; * mines blocks"
     assert "equivocated" not in picture([view("node-1")], branches)[-1]
     found = as_json(record_of(views), views, branches)["nodes"]
     assert [node["equivocators"] for node in found] == [1, 3, 0]

@@ -24,12 +24,12 @@ def test_what_cannot_be_opened_is_an_error_of_the_library(tmp_path: Path) -> Non
     (tmp_path / "open.pem").chmod(0o644)
     (tmp_path / "other.pem").touch(0o600)
     cases: list[tuple[str, str | None, type[ClientError], str]] = [
-        ("none", None, NotFoundError, "expected a key file"),
+        ("none", None, NotFoundError, "there is no file"),
         ("closed", None, UsageError, "expected its passphrase, got none"),
-        ("closed", "wrong", RefusedError, "got another one"),
-        ("node", None, RefusedError, "expected a ledger key"),
+        ("closed", "wrong", RefusedError, "wrong passphrase"),
+        ("node", None, RefusedError, "a ledger key is needed"),
         ("open", None, RefusedError, "chmod 600"),
-        ("other", None, UsageError, "expected a key file"),
+        ("other", None, UsageError, "lacks the lines Facechain-Key"),
     ]
     for name, passphrase, error, text in cases:
         with pytest.raises(error, match=text):

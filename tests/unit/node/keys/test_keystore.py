@@ -77,7 +77,7 @@ def test_key_without_passphrase_asks_for_none(keystore: Keystore) -> None:
 
 def test_wrong_passphrase_is_refused(keystore: Keystore) -> None:
     keystore.new("alice", PASSPHRASE)
-    with pytest.raises(KeyRefused, match="key 'alice': expected its passphrase, got another one"):
+    with pytest.raises(KeyRefused, match="wrong passphrase for key 'alice'"):
         keystore.open("alice", lambda _: b"wrong")
 
 
@@ -123,12 +123,12 @@ def test_node_key_is_no_ledger_key_and_the_other_way_round(tmp_path: Path, keyst
     write_key_file(node_file, NodeKey.from_seed(SEED), None)
     assert inspect_key_file(node_file).kind is KeyKind.NODE
     assert read_key_file(node_file, NodeKey, ask_nothing).public == NodeKey.from_seed(SEED).public
-    with pytest.raises(KeyRefused, match="expected a ledger key, got a node key"):
+    with pytest.raises(KeyRefused, match="is a node key, but a ledger key is needed"):
         read_key_file(node_file, LedgerKey, ask_nothing)
-    with pytest.raises(KeyRefused, match="expected a ledger key, got a node key"):
+    with pytest.raises(KeyRefused, match="is a node key, but a ledger key is needed"):
         keystore.import_file("alice", node_file, ask=ask_nothing, passphrase=None)
     ledger_file = keystore.new("alice", None).path
-    with pytest.raises(KeyRefused, match="expected a node key, got a ledger key"):
+    with pytest.raises(KeyRefused, match="is a ledger key, but a node key is needed"):
         read_key_file(ledger_file, NodeKey, ask_nothing)
 
 
@@ -156,7 +156,8 @@ def test_damaged_key_file_is_named_as_such(keystore: Keystore, change: object) -
     path = keystore.new("alice", PASSPHRASE).path
     assert callable(change)
     path.write_text(change(path.read_text()))
-    with pytest.raises(KeyFileInvalid, match="expected"):
+    reasons = "expected|is not a (complete )?key file|lacks the lines|as an Ed25519 private key"
+    with pytest.raises(KeyFileInvalid, match=rf"alice\.pem.* ({reasons})"):
         keystore.open("alice", ask)
 
 
@@ -168,7 +169,7 @@ def test_export_copies_and_import_brings_back(keystore: Keystore, tmp_path: Path
     again = keystore.import_file("copy", target, ask=ask, passphrase=ask_nothing)
     assert (again.public, again.encrypted) == (info.public, True)
     assert keystore.open("copy", ask).public == info.public
-    with pytest.raises(KeyRefused, match="existing file"):
+    with pytest.raises(KeyRefused, match="already exists"):
         keystore.export("alice", target)
 
 
@@ -205,7 +206,7 @@ def test_other_programs_read_what_is_written(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("passphrase", [b"", b"x" * 1_024])
 def test_passphrase_that_no_reader_takes_is_refused(passphrase: bytes) -> None:
-    with pytest.raises(ValueError, match="expected 1 to 1023 bytes"):
+    with pytest.raises(ValueError, match="must have 1 to 1023 bytes"):
         pkcs8.encode_pem(LedgerKey.from_seed(SEED).private_key, passphrase)
 
 

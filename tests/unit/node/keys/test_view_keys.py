@@ -78,7 +78,7 @@ def test_a_wrapped_key_is_for_one_viewer_batch_and_network() -> None:
     for changed in (wrapped[:-1], wrapped + b"\0", b"", wrapped[:40] + b"\0" + wrapped[41:], bytes(80)):
         with pytest.raises(WrappedKeyInvalid) as caught:
             unwrap(changed, KEY, GRANT)
-    assert "expected one for this viewer" in caught.value.diagnostics()
+    assert "it was not encrypted for this viewer" in caught.value.diagnostics()
 
 
 def test_a_key_of_small_order_is_refused() -> None:
@@ -95,7 +95,7 @@ def test_a_key_file_keeps_the_key(tmp_path: Path) -> None:
     assert public_bytes(read_view_key(locked, lambda _: b"open sesame")) == public_bytes(KEY)
     with pytest.raises(KeyRefused, match="passphrase"):
         read_view_key(locked, lambda _: b"another")
-    with pytest.raises(KeyRefused, match="a name that is free"):
+    with pytest.raises(KeyRefused, match="already exists"):
         write_view_key(plain, KEY, None)
 
 

@@ -51,20 +51,20 @@ def test_what_is_missing_is_named_with_its_cure(config: NodeConfig, monkeypatch:
     config.genesis_file.write_text("{")
     config.layout.keys.chmod(0o755)
     found = bad(replace(config, mine=True, mining_key="alice"))
-    assert found["data directory"][2] == f"chmod 700 {config.layout.keys}"
+    assert found["data directory"][2] == f"run: chmod 700 {config.layout.keys}"
     assert found["genesis"][0] == State.PROBLEM
     assert found["disk"][0] == found["open files"][0] == State.WARNING
     assert "keys/alice.pem" in found["mining key"][1]
     assert bad(replace(config, mine=True))["mining key"][1] == "none"
     config.genesis_file.unlink()
     assert "facechain network init" in bad(config)["genesis"][2]
-    assert "not there" in bad(replace(config, data_dir=config.data_dir / "other"))["data directory"][1]
+    assert "does not exist" in bad(replace(config, data_dir=config.data_dir / "other"))["data directory"][1]
 
 
 def test_ports_in_use_and_peers_that_do_not_answer_are_found(config: NodeConfig) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         there = Endpoint(host="127.0.0.1", port=taken.getsockname()[1])
-        assert "Address already in use" in bad(replace(config, api=there))["port of the API"][1]
+        assert "Address already in use" in bad(replace(config, api=there))["port for the API"][1]
         assert "peer" not in bad(replace(config, peers=(there,)))
     # The socket was the test's own, and nobody listens there any more.
     assert bad(replace(config, peers=(there,)))["peer"][:2] == (State.WARNING, f"{there}: Connection refused")
@@ -83,7 +83,7 @@ def test_only_a_node_on_this_system_is_stopped(config: NodeConfig) -> None:
     assert (user_of(store), stop_node(store, seconds=1)) == (None, None)
     with InstanceLock.acquire(store):
         assert user_of(store) == f"process {os.getpid()}"
-        with pytest.raises(MaintenanceRefused, match="does something else with the store"):
+        with pytest.raises(MaintenanceRefused, match="which is not a node"):
             stop_node(store, seconds=1)
         (store / LOCK_NAME).write_text("1\n")  # as another container's process would have it
         with pytest.raises(MaintenanceRefused, match="stop it where it was started"):

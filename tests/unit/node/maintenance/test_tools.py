@@ -85,7 +85,7 @@ def test_rollback_with_refuse_does_not_go_back_there(folder: Path, stored: Store
 
 
 def test_rollback_needs_force_below_a_checkpoint(folder: Path, stored: StoredChain) -> None:
-    with pytest.raises(MaintenanceRefused, match="checkpoint 1"):
+    with pytest.raises(MaintenanceRefused, match="checkpoint at height 1"):
         roll_back(folder, 0)
     done = roll_back(folder, 0, force=True)
     assert done.blocks == 8
@@ -151,7 +151,7 @@ def test_prune_keeps_headers_state_and_signed_headers(folder: Path, stored: Stor
     assert (done.pruned_below, done.blocks) == (6, 5)
     assert done.dropped_bytes > 0
     assert verify_store(folder, Level.INDEXES).pruned_below == 6
-    with pytest.raises(MaintenanceRefused, match="pruned below 6"):
+    with pytest.raises(MaintenanceRefused, match="pruned below height 6"):
         verify_store(folder, Level.STATE)
     with LmdbStore.open(folder) as store:
         chain = ChainState.open(store, stored.builder.genesis)
@@ -269,7 +269,7 @@ def test_a_snapshot_makes_a_store_that_goes_on(tmp_path: Path, folder: Path, sto
         chain.accept_block(stored.builder.forge([stored.promised], parent=tip), now_ms=NOW_MS)
         assert chain.tree.tip.height == 9
     assert verify_store(other, Level.STATE).height == 9
-    with pytest.raises(MaintenanceRefused, match="8 or above"):
+    with pytest.raises(MaintenanceRefused, match="no undo data below height 8"):
         roll_back(other, 7)
     assert reindex(other).left_out == 0
     with LmdbStore.open(other) as store, store.read() as reader:
@@ -330,7 +330,7 @@ def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused
     done = export_snapshot(folder, file)
     with pytest.raises(MaintenanceRefused, match="expected block"):
         import_snapshot(other, file, expected=bytes(32))
-    with pytest.raises(MaintenanceRefused, match="expected network"):
+    with pytest.raises(MaintenanceRefused, match="the snapshot is of network"):
         import_snapshot(other, file, expected=done.block_hash, network=bytes(32))
     whole = file.read_bytes()
     for position in range(0, len(whole), 397):
@@ -348,9 +348,9 @@ def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused
         line = found.value.diagnostics()
         assert line.startswith(f"snapshot-damage: {file}: snapshot: ")
         assert words in line
-        assert "fetch the file again" in line
+        assert "download or export the file again" in line
         assert "reindex" not in line
-    with pytest.raises(MaintenanceRefused, match="expected no store"):
+    with pytest.raises(MaintenanceRefused, match="already contains a store"):
         import_snapshot(folder, file, expected=done.block_hash)
 
 

@@ -88,7 +88,7 @@ def test_a_store_in_use_is_refused(tmp_path: Path, stored: StoredChain) -> None:
 
 
 def test_no_store_is_refused_and_none_is_made(tmp_path: Path) -> None:
-    with pytest.raises(MaintenanceRefused, match="expected a node's store"):
+    with pytest.raises(MaintenanceRefused, match="there is no store at"):
         check(tmp_path / "missing")
     assert not (tmp_path / "missing").exists()
 
@@ -219,5 +219,5 @@ def test_a_torn_page_is_found_before_lmdb_sees_the_file(tmp_path: Path, stored: 
     for start in range(2 * 4096, len(data), 4096):
         data[start + 10] ^= 0xFF
     path.write_bytes(data)
-    with pytest.raises(StoreCorrupt, match="sound pages"):
+    with pytest.raises(StoreCorrupt, match="undamaged pages"):
         check(tmp_path, Level.FILE)

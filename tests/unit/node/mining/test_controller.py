@@ -186,7 +186,7 @@ async def test_a_key_that_is_no_producer_waits_says_so_once_and_starts_when_gran
             await until(lambda seen=seen: chain.situations > seen, "another look")  # type: ignore[misc]
         clock.advance(100 * HEARTBEAT_MS)
         await until(lambda: chain.submitted, "a block")
-    assert [record.message.count("may not seal") for record in caplog.records] == [1]
+    assert [record.message.count("may not sign") for record in caplog.records] == [1]
 
 
 async def test_a_key_that_used_up_its_share_waits(clock: ManualClock) -> None:

@@ -178,7 +178,7 @@ def test_file_is_named_by_the_environment_or_the_caller(tmp_path: Path) -> None:
 
 def test_file_in_the_data_directory_may_not_point_elsewhere(tmp_path: Path) -> None:
     path = written(tmp_path, 'data_dir = "/elsewhere"')
-    with pytest.raises(ConfigError, match=r"data_dir: expected .* got /elsewhere"):
+    with pytest.raises(ConfigError, match=r"sets data_dir to /elsewhere, but the file is in .*"):
         load_config(overrides={"data_dir": tmp_path})
     assert load_config(config_file=path).data_dir == Path("/elsewhere")
 
@@ -192,9 +192,9 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "line, message",
     [
-        ("minee = true", "expected a known setting, got 'minee'; did you mean 'mine'?"),
+        ("minee = true", "unknown setting 'minee'; did you mean 'mine'?"),
         ("peer = []", "did you mean 'peers'?"),
-        ("[node]", "expected a known setting, got 'node'"),
+        ("[node]", "unknown setting 'node'"),
         ('mine = "yes"', "mine: expected true or false, got 'yes'"),
         ("mine = 1", "mine: expected true or false, got 1"),
         ("mining_workers = 0", "mining_workers: expected a whole number from 1 to 1024, got 0"),
@@ -212,7 +212,7 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
         ('data_dir = ""', "data_dir: expected a path, got ''"),
         ('genesis = "~nobody-has-this-name/x"', "genesis: expected a path"),
         (f'log_level = "{"x" * 500}"', f"got '{'x' * 79}…"),
-        ("mine = ", "expected TOML, got a syntax error"),
+        ("mine = ", "is not valid TOML"),
     ],
 )
 def test_bad_files_are_one_clear_line(tmp_path: Path, line: str, message: str) -> None:
@@ -228,19 +228,23 @@ def test_bad_files_are_one_clear_line(tmp_path: Path, line: str, message: str) -
 def test_file_that_is_not_text_is_refused(tmp_path: Path) -> None:
     path = written(tmp_path, "")
     path.write_bytes(b"mine = true # \xff")
-    with pytest.raises(ConfigError, match="expected UTF-8 text, got byte 0xff"):
+    with pytest.raises(ConfigError, match="is not UTF-8 text: byte 0xff"):
         load_config(config_file=path)
 
 
 def test_named_file_must_exist(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="expected a readable file, got No such file"):
+    with pytest.raises(ConfigError, match=r"cannot read .*: No such file"):
         load_config(config_file=tmp_path / "missing.toml")
 
 
 @pytest.mark.parametrize(
     "name, text, message",
     [
-        ("FACECHAIN_NODE_PERS", "a:1", "got 'FACECHAIN_NODE_PERS'; did you mean 'FACECHAIN_NODE_PEERS'?"),
+        (
+            "FACECHAIN_NODE_PERS",
+            "a:1",
+            "unknown setting 'FACECHAIN_NODE_PERS'; did you mean 'FACECHAIN_NODE_PEERS'?",
+        ),
         ("FACECHAIN_NODE_MINE", "maybe", "FACECHAIN_NODE_MINE: expected true or false, got 'maybe'"),
         (
             "FACECHAIN_NODE_MAX_REORG",
@@ -271,7 +275,7 @@ def test_variables_of_others_are_left_alone(name: str) -> None:
 def test_bad_overrides_name_the_option() -> None:
     with pytest.raises(ConfigError, match="--max-reorg: expected a whole number"):
         load_config(overrides={"max_reorg": -1})
-    with pytest.raises(ConfigError, match="override: expected a known setting, got 'max_reorgs'"):
+    with pytest.raises(ConfigError, match="override: unknown setting 'max_reorgs'"):
         load_config(overrides={"max_reorgs": 1})
 
 

@@ -44,7 +44,7 @@ def test_create_accepts_a_root_that_others_may_list(tmp_path: Path) -> None:
 def test_folder_open_to_others_is_refused(tmp_path: Path, name: str) -> None:
     (tmp_path / name).mkdir()
     (tmp_path / name).chmod(0o750)
-    with pytest.raises(DataDirError, match=f"expected mode 0700, got 0750; run: chmod 700 {tmp_path / name}"):
+    with pytest.raises(DataDirError, match=rf"other users \(mode 0750\); run: chmod 700 {tmp_path / name}"):
         DataDir(root=tmp_path).create()
 
 
@@ -52,11 +52,11 @@ def test_root_that_cannot_be_made_is_refused_in_one_line(tmp_path: Path) -> None
     (tmp_path / "file").touch()
     with pytest.raises(DataDirError) as caught:
         DataDir(root=tmp_path / "file" / "data").create()
-    assert caught.value.diagnostics().startswith(f"data-dir: {tmp_path}/file/data: expected a folder")
+    assert caught.value.diagnostics().startswith(f"data-dir: cannot create the folder {tmp_path}/file/data: ")
     assert "\n" not in caught.value.diagnostics()
 
 
 def test_root_that_is_a_file_is_refused(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(DataDirError, match="expected a folder"):
+    with pytest.raises(DataDirError, match="cannot create the folder"):
         DataDir(root=tmp_path / "file").create()
