@@ -8,6 +8,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+from ...consensus.audit.privacy_claims import NOT_COVERED
+
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
@@ -26,6 +28,9 @@ def privacy_line(stage: Stage) -> str:
     if all(name in facts for name in _GUARANTEE):
         parts[0] += f", δ = {facts['dp_delta']} per {facts['dp_unit']}"
         told += len(_GUARANTEE)
+    if NOT_COVERED in facts:
+        parts.append(f"the guarantee does not cover {facts[NOT_COVERED]}")
+        told += 1
     attacks = _attacks(facts)
     if attacks:
         succeed = [f"{name} (AUC {auc})" for name, auc, least in attacks if least > _GUESSING]

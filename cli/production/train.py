@@ -29,8 +29,17 @@ if TYPE_CHECKING:
 SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
 """Options that decide the weights."""
 
-PRESETS = ("ppsa-plus", "ppsa-perceptual", "ppsa-matching", "ppsa-paper", "r3-attn-32", "r3-attn-64", "tiny")
-IMPROVES = ("ppsa-perceptual", "ppsa-matching")
+PRESETS = (
+    "ppsa-plus",
+    "ppsa-perceptual",
+    "ppsa-matching",
+    "ppsa-adapt",
+    "ppsa-paper",
+    "r3-attn-32",
+    "r3-attn-64",
+    "tiny",
+)
+IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
 """The presets whose rate of learning is too low for random weights."""
 
 
@@ -41,6 +50,7 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching")
         "facechain train --data faces.zip --out run --resume",
         "facechain train --data faces.zip --out longer --from run --images 400000",
         "facechain train --data faces.zip --out run --dp-epsilon 10 --dp-unit identity",
+        "facechain train --data faces.zip --out run --preset ppsa-adapt --from embedded --dp-epsilon 10",
         "facechain train --preset ppsa-plus --set optimizer.learning_rate=1e-4 --set batch=128 --dry-run",
         "torchrun --nproc-per-node 4 -m facechain.cli train --data faces.zip --out run --preset r3-attn-64",
     )

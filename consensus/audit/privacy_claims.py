@@ -13,6 +13,12 @@ PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
 """As commits 7d22a30 and a9bab1c did; their stages do not have the detail at all."""
 
+NOT_COVERED: Final = "dp_not_covered"
+"""The detail of a stage that names what its guarantee does not cover."""
+
+PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
+PRIVATE_CHOICES: Final = "choices made by looking at private results"
+
 NOT_ESTABLISHED: Final = (
     "this ε is not established: the run was trained by a release in which one record could change a step by more "
     "than the clipping norm"

@@ -198,7 +198,7 @@ def _in_space(
 
 def _judge(loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: Device) -> Judgement | None:
     path = newest_state(loaded.path.parent)
-    if path is None:
+    if path is None or loaded.config.adapt:
         return None
     state = load_state(path)
     config = from_json(str(state.get("config")))

@@ -186,14 +186,14 @@ class OptimizerConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivacyConfig:
-    """Differentially private training of the discriminator (docs/privacy.md); off by default."""
+    """Differentially private training (docs/privacy.md); off by default."""
 
     unit: PrivacyUnit = PrivacyUnit.NONE
     epsilon: float = 0.0
     """Budget: training stops before it is exceeded."""
     delta: float = 1e-5
     clip: float = 1.0
-    """Largest Euclidean norm of one record's gradient."""
+    """Largest Euclidean norm of one record's gradient. Adaptation has a fixed bound instead."""
     noise_multiplier: float = 0.0
     """Standard deviation of the noise in units of `clip`; 0: the least with which the whole run is within the budget."""
     fake_steps: int = 0
@@ -255,6 +255,10 @@ class TrainingConfig:
     matching_side: int = 0
     """The generator learns to match the moments of real faces' features, which are taken of images enlarged to this side;
     0: it learns from the discriminator."""
+    adapt: bool = False
+    """The moments are bounded sums over all faces, taken once, and no discriminator learns. Such a run can be private."""
+    grey: bool = False
+    """With `adapt`: the generator draws grey images from the first step on, for data that has no colour."""
 
     def __post_init__(self) -> None:
         self._check_start()
@@ -285,21 +289,24 @@ class TrainingConfig:
             )
 
     def _check_matching(self) -> None:
-        if not self.matching_side:
+        if self.grey and not self.adapt:
+            raise ConfigError("grey=true works only in an adaptation", hint="use --preset ppsa-adapt")
+        if not self.matching_side and not self.adapt:
             return
         if not MIN_MATCHING_SIDE <= self.matching_side <= MAX_MATCHING_SIDE:
             raise ConfigError(
                 "matching_side",
-                expected=f"0, or {MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}",
+                expected=f"{MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}, or 0 without adapt",
                 got=str(self.matching_side),
             )
         if self.shift:
             raise ConfigError("shift with a matching_side", expected="0", got=str(self.shift))
-        if self.privacy.active:
+        if self.adapt and self.flip:
+            raise ConfigError("adaptation reads each face once and does not mirror it", hint="set flip=false")
+        if self.privacy.active and not self.adapt:
             raise ConfigError(
-                "private training cannot match moments, which come from real faces without noise",
-                expected="matching_side=0",
-                got=str(self.matching_side),
+                "this preset cannot be private: its moments come from real faces without noise",
+                hint="use --preset ppsa-adapt",
             )
 
     def _check_start(self) -> None:

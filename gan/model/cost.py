@@ -30,7 +30,9 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
     latents = torch.randn(2, config.generator.latent_dimension)
     with _Counter() as update:
         fake = generator(latents)
-        if config.matching_side:
+        if config.adapt:
+            PooledFeatures(config.matching_side)(fake).sum().backward()
+        elif config.matching_side:
             discriminator(torch.cat([fake, fake]).detach()).sum().backward()
             (PooledFeatures(config.matching_side)(fake).sum() + FaceEmbedding()(fake).sum()).backward()
         elif config.loss.single_pass:

@@ -109,6 +109,22 @@ PPSA_MATCHING = replace(
 With the last layer alone, at a side of 128, faces came nearer to real ones only in the network that taught them.
 """
 
+PPSA_ADAPT = replace(
+    PPSA_MATCHING,
+    preset="ppsa-adapt",
+    discriminator=replace(PPSA_PAPER.discriminator, widths=(8, 8, 8)),
+    loss=LossConfig(kind=LossKind.BCE),
+    optimizer=OptimizerConfig(learning_rate=5e-5, learning_rate_end=3e-5, beta1=0.5, beta2=0.99),
+    total_images=3_200,
+    flip=False,
+    matching_side=64,
+    adapt=True,
+)
+"""For moving a public generator towards other faces, with or without differential privacy. Its discriminator is unused.
+
+Matching the moments of pixels too, at two and eight times this learning rate, destroyed the faces.
+"""
+
 R3_ATTN_32 = TrainingConfig(
     preset="r3-attn-32",
     generator=GeneratorConfig(
@@ -175,7 +191,16 @@ TINY = TrainingConfig(
 
 PRESETS = {
     config.preset: config
-    for config in (PPSA_PAPER, PPSA_PLUS, PPSA_PERCEPTUAL, PPSA_MATCHING, R3_ATTN_32, R3_ATTN_64, TINY)
+    for config in (
+        PPSA_PAPER,
+        PPSA_PLUS,
+        PPSA_PERCEPTUAL,
+        PPSA_MATCHING,
+        PPSA_ADAPT,
+        R3_ATTN_32,
+        R3_ATTN_64,
+        TINY,
+    )
 }
 
 PAPER_DEVIATIONS = (

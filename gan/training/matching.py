@@ -33,15 +33,25 @@ IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
 
 
 @dataclass(frozen=True, slots=True)
-class _Teacher:
+class Teacher:
+    """A frozen network in whose features the generator matches moments."""
+
     network: nn.Module
     _: KW_ONLY
     axes_max: int
     share: float
-    """Size of its slope at the pixels: the distances of two networks have no common unit."""
+    """Size of its gradient at the pixels: the distances of two networks have no common unit."""
+    cpu_images: int = IMAGES_AT_ONCE["cpu"]
+    """Images in one pass on a CPU."""
+
+    def parts(self, images: Tensor) -> Sequence[Tensor]:
+        """Split images into passes."""
+        kind = images.device.type
+        return torch.split(images, self.cpu_images if kind == "cpu" else IMAGES_AT_ONCE[kind])
 
     def features(self, images: Tensor) -> Tensor:
-        return torch.cat([self.network(part) for part in _parts(images)])
+        """Return the features (N, D) of any number of images."""
+        return torch.cat([self.network(part) for part in self.parts(images)])
 
 
 class MatchingTrainer(Trainer):
@@ -61,12 +71,16 @@ class MatchingTrainer(Trainer):
             raise DatasetError(
                 "too few faces to match", expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images))
             )
-        where = device.torch_device
-        self._teachers = {
-            "patterns": _Teacher(PooledFeatures(config.matching_side).to(where), axes_max=128, share=1.0),
-            "persons": _Teacher(FaceEmbedding().to(where), axes_max=48, share=0.3),
-        }
+        self._teachers = self._open_teachers()
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
+
+    def _open_teachers(self) -> dict[str, Teacher]:
+        """The embedding sees whole images: it serves as features here, and the embedded generator was trained so."""
+        where = self.device.torch_device
+        return {
+            "patterns": Teacher(PooledFeatures(self.config.matching_side).to(where), axes_max=128, share=1.0),
+            "persons": Teacher(FaceEmbedding().to(where), axes_max=48, share=0.3),
+        }
 
     def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
         self._update_discriminator(real, fake.detach(), noise)
@@ -86,7 +100,7 @@ class MatchingTrainer(Trainer):
         teacher, (goal, running) = self._teachers[name], self._moments[name]
         transport = Transport(running, goal)
         slopes, seen = [], []
-        for part in _parts(fake):
+        for part in teacher.parts(fake):
             points = goal.place(teacher.network(part.requires_grad_()))
             seen.append(points.detach())
             slopes.append(torch.autograd.grad(points, part, transport.excess(seen[-1]))[0])
@@ -133,7 +147,3 @@ class MatchingTrainer(Trainer):
                     for part in (f"real_{name}", f"generated_{name}")
                 )
                 self._moments[name] = RealMoments(**goal), GeneratedMoments(**running)
-
-
-def _parts(images: Tensor) -> Sequence[Tensor]:
-    return torch.split(images, IMAGES_AT_ONCE[images.device.type])

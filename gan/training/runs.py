@@ -51,17 +51,18 @@ from ..model.latents import latent_batch
 from ..model.networks import parameter_count
 from ..plots import loss_curves
 from ..stages import StageRecord, make_details, write_stages
+from .adaptation import AdaptingTrainer
 from .collapse import GRACE_IMAGES, CollapseWatch, variety
 from .distributed import ALONE, Group
 from .event_log import EventLog
 from .loop import Tick, train
 from .matching import MatchingTrainer
 from .private.secret import SecretFolder
+from .start import DATASET_FILE as DATASET_FILE  # noqa: PLC0414 - part of this folder's layout
 from .start import Start
 from .step import Trainer
 
 CONFIG_FILE = "config.json"
-DATASET_FILE = "dataset.json"
 STATS_FILE = "stats.jsonl"
 LOSSES_FILE = "losses.png"
 VARIETY_FILE = "variety.json"
@@ -117,6 +118,8 @@ class TrainingRun:
         start: Start | None = None,
     ) -> None:
         newest = state_to_resume(folder, resume=resume)
+        if start is not None and config.privacy.active:
+            start.check_public(faces.digest)
         self.folder = folder
         self.group = group
         self._faces = faces
@@ -138,10 +141,14 @@ class TrainingRun:
             images = self.training.images
             if 0 < len(images) < config.batch:
                 images = images.repeat(math.ceil(config.batch / len(images)), axis=0)
-            kind = MatchingTrainer if config.matching_side else Trainer
+            kind = AdaptingTrainer if config.adapt else MatchingTrainer if config.matching_side else Trainer
             return kind(config, images, device, group=self.group, compiled=compiled)
-        from .private.step import open_private_trainer, settle
+        from .private.adaptation import PrivateAdaptingTrainer
+        from .private.step import open_private_trainer, open_secret, settle
 
+        if config.adapt:
+            secret = open_secret(self.folder, group=self.group, compiled=compiled)
+            return PrivateAdaptingTrainer(config, self.training, device, secret=secret)
         return open_private_trainer(
             self.folder,
             config=settle(config, self.training),

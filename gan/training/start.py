@@ -14,12 +14,23 @@ from pathlib import Path
 
 import torch
 
-from ..errors import ConfigError
+from ...consensus.kinds import StageType
+from ..documents import read_document
+from ..errors import ConfigError, PrivacyError
 from ..faces.embedded import ASSETS
-from ..model.checkpoints import GENERATOR_FILE, LoadedGenerator, load_generator, load_state, newest_state
+from ..model.checkpoints import (
+    CHECKPOINTS,
+    GENERATOR_FILE,
+    LoadedGenerator,
+    load_generator,
+    load_state,
+    newest_state,
+)
 from ..model.config import TrainingConfig, hash_of_parts
+from ..stages import STAGE_FILE, read_stages
 
 EMBEDDED = "embedded"
+DATASET_FILE = "dataset.json"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,6 +43,8 @@ class Start:
     """Training state of the same moment, if it is known."""
     parts: str = ""
     """Hashes of the files whose mean `generator` is, as `TrainingConfig.start_parts` names them; empty: it is one file's."""
+    folders: tuple[Path, ...] = ()
+    """Where the weights came from; records there may say what they were trained on."""
 
     @property
     def sha256(self) -> str:
@@ -41,6 +54,21 @@ class Start:
     def of(self, config: TrainingConfig) -> TrainingConfig:
         """`config`, beginning with these weights."""
         return replace(config, start_sha256=self.sha256, start_parts=self.parts)
+
+    def check_public(self, private_digest: str) -> None:
+        """Refuse weights whose records name the private data set. Overlap with another data set cannot be detected.
+
+        Raises:
+            PrivacyError: they were trained on it.
+        """
+        for folder in self.folders:
+            stages = read_stages(folder / STAGE_FILE)
+            digests = [stage.artifact.hex() for stage in stages if stage.stage_type is StageType.DATASET]
+            if private_digest in (*digests, (read_document(folder / DATASET_FILE) or {}).get("digest")):
+                raise PrivacyError(
+                    f"the generator in {folder} was trained on this data set, so the stated ε would not protect it",
+                    hint="start from a generator that was trained on other, public faces",
+                )
 
     def check(self, config: TrainingConfig) -> None:
         """Refuse a configuration that these weights do not fit, or that names others.
@@ -74,7 +102,14 @@ def open_start(*names: str) -> Start:
         ConfigError: several that are different networks.
     """
     found = [_open(name) for name in names]
-    return found[0] if len(found) == 1 else _mean([start.generator for start in found])
+    start = found[0] if len(found) == 1 else _mean([start.generator for start in found])
+    return replace(start, folders=tuple(_folder(each.generator.path) for each in found))
+
+
+def _folder(generator: Path) -> Path:
+    """Return the folder with the records of a generator file, which for a checkpoint is that of its run."""
+    folder = generator.resolve().parent
+    return folder.parent.parent if folder.parent.name == CHECKPOINTS else folder
 
 
 def _mean(generators: Sequence[LoadedGenerator]) -> Start:

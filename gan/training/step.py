@@ -74,7 +74,8 @@ class Trainer:
         self.average = AveragedModel(
             self.generator, half_life_images=config.ema_half_life_images, ramp=config.ema_ramp
         )
-        if where.type == "cpu" and not (device.bf16 or compiled or config.privacy.active):
+        clips_gradients = config.privacy.active and not config.adapt
+        if where.type == "cpu" and not (device.bf16 or compiled or clips_gradients):
             keep_large_blocks()
             quicken(self.generator, tiled=True)
             quicken(self.discriminator, tiled=True)

@@ -1,7 +1,7 @@
 """What a private training costs: Opacus' accountants for the Poisson-sampled Gaussian mechanism.
 
-The PRV accountant's upper bound counts; the RDP accountant, which is never tighter, cross-checks it. Owns
-no privacy analysis of its own.
+The PRV accountant's upper bound counts; the RDP accountant, which is never tighter, cross-checks it. A single
+release without sampling has an exact formula, which Opacus has too. This module has no privacy analysis of its own.
 """
 
 from __future__ import annotations
@@ -16,12 +16,19 @@ from functools import cache
 import numpy as np
 import opacus
 from opacus.accountants import PRVAccountant, RDPAccountant
+from opacus.accountants.analysis.gdp import delta_eps_mu, eps_from_mu
 from opacus.accountants.utils import get_noise_multiplier
+from scipy.optimize import brentq
 
 from ...errors import PrivacyError
-from ...model.config import PrivacyConfig
+from ...model.config import MAX_NOISE, PrivacyConfig
 
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
+ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"
+ANALYTIC_DIGITS = 4
+"""Its noise and its ε are rounded up to this many decimals."""
+LEAST_NOISE = 0.01
+"""Too little for any budget that a configuration allows."""
 MAX_SAMPLE_RATE = 0.5
 """Poisson sampling amplifies little beyond, and small data sets should be refused rather than flattered."""
 EPSILON_ERROR = 0.01
@@ -123,6 +130,35 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
         else:
             low = middle
     return high
+
+
+def single_release_noise(*, epsilon: float, delta: float) -> float:
+    """Return the smallest noise multiplier with which one release of a sum is (ε, δ)-private.
+
+    Raises:
+        PrivacyError: no permitted noise is enough.
+    """
+
+    def excess(noise: float) -> float:
+        return float(delta_eps_mu(eps=epsilon, mu=1 / noise)) - delta
+
+    if excess(MAX_NOISE) > 0:
+        raise PrivacyError(
+            f"ε = {epsilon:g} needs a noise multiplier above the limit of {MAX_NOISE:g}",
+            hint="raise --dp-epsilon",
+        )
+    return _rounded_up(brentq(excess, LEAST_NOISE, MAX_NOISE))
+
+
+def single_release_epsilon(*, noise_multiplier: float, delta: float) -> float:
+    """Return the ε of one release of a sum with Gaussian noise of so many times its sensitivity."""
+    if delta_eps_mu(eps=0.0, mu=1 / noise_multiplier) <= delta:
+        return 0.0
+    return _rounded_up(eps_from_mu(mu=1 / noise_multiplier, delta=delta))
+
+
+def _rounded_up(value: float) -> float:
+    return math.ceil(value * 10.0**ANALYTIC_DIGITS) / 10.0**ANALYTIC_DIGITS
 
 
 @contextmanager

@@ -15,8 +15,10 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
     """`config` with what private training cannot have switched off; `changes` says what that is.
 
     Raises:
-        ConfigError: the discriminator's layers have no gradients per image, or the run starts from trained weights.
+        ConfigError: the discriminator's layers have no gradients per image, or DP-SGD starts from trained weights.
     """
+    if config.adapt:
+        return replace(config, bf16=False)
     if config.discriminator.family is not Family.DCGAN:
         raise ConfigError(
             "this discriminator cannot be trained privately",
@@ -28,6 +30,7 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
             "private training cannot start from trained weights",
             expected="random ones, which no face has touched",
             got=f"start_sha256={config.start_sha256}",
+            hint="to start from a public generator, use --preset ppsa-adapt",
         )
     loss = config.loss
     if loss.kind is not LossKind.BCE:
@@ -39,12 +42,12 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
 def changes(before: TrainingConfig) -> tuple[str, ...]:
     """What `private_recipe` changes in a configuration, for people."""
     found = []
-    if before.loss.kind is not LossKind.BCE:
+    if before.loss.kind is not LossKind.BCE and not before.adapt:
         found.append(
             "loss: relativistic pairing shows the generator scores of real images; "
             "non-saturating cross-entropy without smoothed labels instead"
         )
-    if before.loss.penalised:
+    if before.loss.penalised and not before.adapt:
         found.append("R1 and R2 are off: they differentiate twice, which gradients per record do not allow")
     if before.bf16:
         found.append(

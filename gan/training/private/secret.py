@@ -23,6 +23,8 @@ from cryptography.hazmat.primitives.ciphers.algorithms import ChaCha20
 from numpy.typing import NDArray
 from torch import Tensor
 
+from ...errors import PrivacyError
+
 FOLDER = "secret"
 KEY_FILE = "noise.key"
 SALT_FILE = "dataset.salt"
@@ -67,6 +69,22 @@ class Secret:
     def fingerprint(self) -> str:
         """Tells one key from another and nothing about it."""
         return hmac.digest(self.key, b"facechain/private/fingerprint", "sha256").hex()
+
+
+def require_secret(secret: Secret | None) -> Secret:
+    """Return the secret of a run that still has to draw from it.
+
+    Raises:
+        PrivacyError: it is gone.
+    """
+    if secret is None:
+        raise PrivacyError(
+            "the secret of this run is gone",
+            expected="secret/noise.key in the run folder",
+            got="none",
+            hint="steps since the checkpoint would spend privacy twice: start a new run",
+        )
+    return secret
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

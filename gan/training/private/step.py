@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from ....consensus.audit.privacy_claims import BY_POSITION, DRAWS, PER_RECORD
+from ....consensus.audit.privacy_claims import BY_POSITION, DRAWS, NOT_COVERED, PER_RECORD, PRIVATE_CHOICES
 from ...data.datasets import HALF_RANGE, FaceSet
 from ...device import Device
 from ...errors import CheckpointError, ConfigError, PrivacyError
@@ -32,7 +32,7 @@ from ..step import FLIPPED, Trainer, derive, shifted
 from .accounting import ACCOUNTANT, Mechanism, check_delta, least_noise, sample_rate, spending, steps_within
 from .clipping import clipped_sum
 from .recipe import check_recipe
-from .secret import UNIT_BITS, Secret, SecretFolder
+from .secret import UNIT_BITS, Secret, SecretFolder, require_secret
 
 CHUNK: Final = 64
 """Images that are clipped at a time: what each layer of the discriminator gets is held for so many."""
@@ -83,7 +83,14 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
 def open_private_trainer(
     folder: Path, *, config: TrainingConfig, training: FaceSet, device: Device, group: Group, compiled: bool
 ) -> PrivateTrainer:
-    """Trainer of a run folder, with a new secret where the folder holds no run yet.
+    """Return the DP-SGD trainer of a run folder; see `open_secret`."""
+    return PrivateTrainer(
+        config, training, device, secret=open_secret(folder, group=group, compiled=compiled)
+    )
+
+
+def open_secret(folder: Path, *, group: Group, compiled: bool) -> Secret | None:
+    """Return the secret of a run folder, or a new one if the folder has no checkpoint yet.
 
     Raises:
         ConfigError: several processes, or compiled kernels.
@@ -95,8 +102,7 @@ def open_private_trainer(
             got=f"{group.size} processes" + (", compiled" if compiled else ""),
         )
     place = SecretFolder.of(folder)
-    secret = place.create() if newest_state(folder) is None else place.read()
-    return PrivateTrainer(config, training, device, secret=secret)
+    return place.create() if newest_state(folder) is None else place.read()
 
 
 class PrivateTrainer(Trainer):
@@ -151,14 +157,7 @@ class PrivateTrainer(Trainer):
         super().run_step()
 
     def _draws(self) -> Secret:
-        if self._secret is None:
-            raise PrivacyError(
-                "the secret of this run is gone",
-                expected="secret/noise.key in the run folder",
-                got="none",
-                hint="steps since the checkpoint would spend privacy twice: start a new run",
-            )
-        return self._secret
+        return require_secret(self._secret)
 
     def _members(self) -> Indices:
         """Numbers of the records in this step."""
@@ -275,6 +274,7 @@ class PrivateTrainer(Trainer):
             "dp_steps": self.step,
             "dp_accountant": ACCOUNTANT,
             DRAWS: self._drawn,
+            NOT_COVERED: PRIVATE_CHOICES,
         }
 
     def state(self) -> dict[str, object]:

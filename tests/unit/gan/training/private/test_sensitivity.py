@@ -1,4 +1,7 @@
-"""One more record changes a whole private step by at most the clipping norm, as the accountant assumes."""
+"""One more record changes a whole private step by at most the clipping norm, as the accountant assumes.
+
+In an adaptation it changes the released sums by at most their sensitivity, and nothing else at all.
+"""
 
 from dataclasses import dataclass, replace
 
@@ -12,6 +15,7 @@ from facechain.gan.device import Device
 from facechain.gan.errors import ConfigError
 from facechain.gan.model.config import PrivacyConfig, PrivacyUnit, TrainingConfig
 from facechain.gan.model.presets import PRESETS, TINY
+from facechain.gan.training.private.adaptation import PrivateAdaptingTrainer
 from facechain.gan.training.private.recipe import private_recipe
 from facechain.gan.training.private.secret import Secret
 from facechain.gan.training.private.step import PrivateTrainer, records_of
@@ -51,7 +55,8 @@ def can_be_private(preset: TrainingConfig) -> bool:
     return True
 
 
-RECIPES = {name: preset for name, preset in PRESETS.items() if can_be_private(preset)}
+RECIPES = {name: preset for name, preset in PRESETS.items() if can_be_private(preset) and not preset.adapt}
+ADAPTATIONS = {name: preset for name, preset in PRESETS.items() if can_be_private(preset) and preset.adapt}
 RECIPES["shifted"] = replace(TINY, shift=2, flip=True)
 
 
@@ -70,6 +75,7 @@ def step(config: TrainingConfig, faces: FaceSet, cpu: Device, **coupling):
 
 def test_the_papers_preset_and_the_default_are_measured() -> None:
     assert {"ppsa-paper", "ppsa-plus"} <= set(RECIPES)
+    assert "ppsa-adapt" in ADAPTATIONS
 
 
 @pytest.mark.parametrize("unit", [unit for unit in PrivacyUnit if unit is not PrivacyUnit.NONE])
@@ -116,3 +122,58 @@ def test_a_run_that_an_earlier_release_began_keeps_its_warning(cpu: Device) -> N
     assert epsilon_warning(resumed(state).privacy_facts()) is None
     del state["dp_draws"]
     assert "not established" in epsilon_warning(resumed(resumed(state).state()).privacy_facts())
+
+
+def adapted(config: TrainingConfig, faces: FaceSet, cpu: Device, *, instead=None):
+    """Return the trainer after a step, its exact sums and its released ones. It learns from `instead` if that is given."""
+    trainer = PrivateAdaptingTrainer(config, faces, cpu, secret=Secret(key=bytes(32)))
+    release, fit, seen = trainer._release, trainer._features.fit, []
+
+    def fit_for_the_worst_case(generated):
+        """Every image is then so far from the public faces that its vectors reach their bound."""
+        fit(generated)
+        trainer._features.radii *= 1e-6
+
+    def watch(sums):
+        seen.extend([sums, release(sums)])
+        return seen[-1] if instead is None else instead
+
+    trainer._release, trainer._features.fit = watch, fit_for_the_worst_case
+    trainer.run_step()
+    exact, released = seen
+    return trainer, exact, released
+
+
+@pytest.mark.parametrize("unit", [PrivacyUnit.IMAGE, PrivacyUnit.IDENTITY])
+@pytest.mark.parametrize("name", ADAPTATIONS)
+def test_one_more_record_changes_the_sums_of_an_adaptation_by_their_sensitivity(
+    name: str, unit: PrivacyUnit, cpu: Device
+) -> None:
+    config = private(
+        replace(
+            ADAPTATIONS[name], generator=TINY.generator, discriminator=TINY.discriminator, matching_side=32
+        ),
+        unit,
+    )
+    faces = made_faces(people=10, per_person=PER_PERSON)
+    first = records_of(faces, unit)[0]
+    faces.images[first] = faces.images[first[0]]  # the worst case for a person: all images pull one way
+    trainer, exact, with_it = adapted(config, faces, cpu)
+    without = adapted(config, faces.subset(~np.isin(np.arange(len(faces)), first)), cpu)[2]
+    facts = trainer.privacy_facts()
+    assert float((with_it - without).norm()) == pytest.approx(facts["dp_sensitivity"], rel=1e-5)
+    noise = facts["dp_noise_multiplier"] * facts["dp_sensitivity"]
+    assert float((with_it - exact).std()) == pytest.approx(noise, rel=0.05)
+    assert bool((with_it != exact).all())
+
+
+def test_an_adaptation_depends_on_the_faces_only_through_the_released_sums(cpu: Device) -> None:
+    config = private(replace(TINY, adapt=True, matching_side=32, flip=False))
+    first, _, released = adapted(config, made_faces(people=8, per_person=2), cpu)
+    second, _, own = adapted(config, made_faces(people=8, per_person=2, seed=1), cpu, instead=released)
+    assert not torch.equal(released, own)
+    states = [trainer.state() for trainer in (first, second)]
+    for state in states:
+        del state["config"], state["g_adam"]["param_groups"], state["d_adam"]["param_groups"]
+    torch.testing.assert_close(*states, rtol=0, atol=0)
+    assert first.take_moments() == second.take_moments()

@@ -1,0 +1,177 @@
+"""Adapt a trained generator to other faces, which are read once and reduced to sums of their features.
+
+This follows DP-MEPF (Harder et al. 2023, arXiv 2205.12900). Every image becomes vectors of bounded length in a space that
+the starting generator alone defines. The generator then learns the mean and covariance of these vectors, as in `matching`.
+Because the data enters only through bounded sums, `private.adaptation` makes the run private by adding noise to them once.
+
+dlib's face embedding is not used here: it was trained on faces from the web, which may include the people to protect.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import asdict
+from typing import Final
+
+import torch
+from torch import Tensor, nn
+
+from ..data.datasets import HALF_RANGE
+from ..model.checkpoints import state_tensors
+from ..model.pooled_features import PooledFeatures
+from .matching import MatchingTrainer, Teacher
+from .moments import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, GeneratedMoments, RealMoments
+from .step import derive
+
+AXES: Final = 128
+TEACHER: Final = "patterns"
+SENSITIVITY: Final = math.sqrt(3)
+"""The most that one record changes the sums by: it adds two vectors and one outer product, each with a norm of at most 1."""
+IMAGES_AT_ONCE: Final = 16
+LEAST_VARIANCE_SHARE: Final = 1e-3
+"""Of the mean variance along the axes. Noise can make an estimated variance negative."""
+
+
+class _BoundedFeatures(nn.Module):
+    """Maps each image on its own to two vectors shorter than 1, side by side: all features, and their leading components.
+
+    Only the components get a covariance. Their own bound keeps it well above the noise. Real and generated images pass
+    through the same one-to-one map, so the bounds do not bias the goal as clipping would.
+    """
+
+    space: RealMoments
+    radii: Tensor
+    """(2,): the typical length of each vector before it is bounded."""
+
+    def __init__(self, network: nn.Module) -> None:
+        super().__init__()
+        self.network = network
+
+    def fit(self, generated: Tensor) -> None:
+        """Take centre, scale and axes from images of the starting generator."""
+        features = torch.cat([self.network(part) for part in generated.split(IMAGES_AT_ONCE)])
+        self.space = RealMoments.of(features, axes_max=AXES)
+        lengths = [part.square().sum(dim=1).mean().sqrt() for part in self._vectors(features)]
+        self.radii = torch.stack(lengths).clamp_min(LEAST)
+
+    def _vectors(self, features: Tensor) -> tuple[Tensor, Tensor]:
+        points = self.space.place(features)
+        return points, points @ self.space.axes
+
+    def forward(self, images: Tensor) -> Tensor:
+        vectors = zip(self._vectors(self.network(images)), self.radii, strict=True)
+        return torch.cat([part / torch.hypot(_lengths(part), radius) for part, radius in vectors], dim=1)
+
+
+class AdaptingTrainer(MatchingTrainer):
+    """A `Trainer` for a configuration with `adapt`. No step reads a real image, and the discriminator stays untrained."""
+
+    def _open_teachers(self) -> dict[str, Teacher]:
+        self._features = _BoundedFeatures(PooledFeatures(self.config.matching_side)).to(
+            self.device.torch_device
+        )
+        return {TEACHER: Teacher(self._features, axes_max=AXES, share=1.0, cpu_images=IMAGES_AT_ONCE)}
+
+    def run_step(self) -> None:
+        """Update the generator once. The first step reads the real images."""
+        if self.config.grey and self.step == 0:
+            _make_grey(self.generator)
+            _make_grey(self.average.module)
+        super().run_step()
+
+    def _real_batch(self, draw: torch.Generator) -> Tensor:
+        return torch.empty(0)
+
+    def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
+        """Do nothing: the discriminator would have to see real images."""
+
+    def _update_generator(self, real: Tensor, fake: Tensor) -> None:
+        super()._update_generator(real, fake)
+        if self.config.grey:
+            _make_grey(self.generator)
+
+    def _weights(self) -> tuple[Tensor, int]:
+        """Return each image's weight (N,) in the sums, and the number of records. A record's weights add up to 1."""
+        return torch.ones(len(self._images), dtype=torch.float64), len(self._images)
+
+    def _release(self, sums: Tensor) -> Tensor:
+        """Return what the generator may learn of the sums, which are all that is computed from real images."""
+        return sums
+
+    @torch.no_grad()
+    def _measure(self) -> None:
+        config = self.config
+        draw = torch.Generator().manual_seed(derive(config.seed, "matching", 0))
+        count = max(IMAGES_PER_AXIS, min(COVARIANCE_IMAGES, config.total_images))
+        latents = torch.randn(count, config.generator.latent_dimension, generator=draw)
+        fake = torch.cat(
+            [self.generator(part) for part in latents.to(self.device.torch_device).split(config.batch)]
+        )
+        self._features.fit(fake)
+        weights, records = self._weights()
+        goal = _goal(self._release(self._sum(weights)) / records, self._features.space.axes)
+        points = goal.place(self._teachers[TEACHER].features(fake))
+        self._moments[TEACHER] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
+
+    def _sum(self, weights: Tensor) -> Tensor:
+        """Return in one row the weighted sums of the real images' two vectors and of their components' outer products."""
+        dimension, count = self._features.space.axes.shape
+        total = weights.new_zeros(dimension + count + count**2)
+        for images, weight in zip(
+            self._images.split(IMAGES_AT_ONCE), weights.split(IMAGES_AT_ONCE), strict=True
+        ):
+            vectors = (
+                self._features(images / HALF_RANGE - 1.0).cpu().double().split([dimension, count], dim=1)
+            )
+            # Rounding in float32 must not break the bound.
+            points, along = (part / _lengths(part).clamp_min(1.0) for part in vectors)
+            total += torch.cat([weight @ points, weight @ along, (along.T * weight @ along).flatten()])
+        return total
+
+    def state(self) -> dict[str, object]:
+        """See `MatchingTrainer`; includes the feature space, since the starting generator is gone after a step."""
+        state = super().state()
+        if self._moments:
+            state["space"] = {**asdict(self._features.space), "radii": self._features.radii}
+        return state
+
+    def restore(self, state: Mapping[str, object]) -> None:
+        """Continue from `state` without reading the real images again."""
+        super().restore(state)
+        if self._moments:
+            saved = state_tensors(state, "space")
+            fields = {field: value.to(self.device.torch_device) for field, value in saved.items()}
+            self._features.radii = fields.pop("radii")
+            self._features.space = RealMoments(**fields)
+
+
+@torch.no_grad()
+def _make_grey(generator: nn.Module) -> None:
+    """Give the three colour channels of the last convolution the same weights."""
+    last = [layer for layer in generator.modules() if isinstance(layer, nn.Conv2d | nn.ConvTranspose2d)][-1]
+    last.weight.copy_(last.weight.mean(dim=1 if last.transposed else 0, keepdim=True))
+    if last.bias is not None:
+        last.bias.copy_(last.bias.mean())
+
+
+def _lengths(vectors: Tensor) -> Tensor:
+    lengths: Tensor = torch.linalg.vector_norm(vectors, dim=1, keepdim=True)
+    return lengths
+
+
+def _goal(means: Tensor, axes: Tensor) -> RealMoments:
+    """Turn a row of `_sum`, divided by the number of records, into the moments to match."""
+    dimension, count = axes.shape
+    mean, second = means[: dimension + count], means[dimension + count :].view(count, count)
+    along = mean[dimension:]
+    variances, directions = torch.linalg.eigh((second + second.T) / 2 - torch.outer(along, along))
+    variances = variances.clamp_min(LEAST_VARIANCE_SHARE * variances.abs().mean())
+    scale = dimension**-0.5  # makes a coordinate about 1, which the limits in `moments` assume
+    return RealMoments(
+        centre=mean.to(axes),
+        scale=axes.new_full((len(mean),), scale),
+        axes=torch.cat([torch.zeros_like(axes), directions.to(axes)]),
+        damping=axes.new_ones(count),
+        deviations=(variances.sqrt() / scale).to(axes),
+    )
