@@ -101,7 +101,13 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     "--false-match-rate",
     type=float,
     default=1e-5,
-    help="Share of pairs of different people that the release filter may take for a match.",
+    help="Share of pairs of different people that the release filter and the face verifier may take for a match.",
+)
+@click.option(
+    "--verifier/--no-verifier",
+    default=True,
+    help="Measure how often a face verifier accepts a generated face as a training person (extra 'face'). "
+    "It takes about 10 ms for each face in the data set.",
 )
 @device_option
 @json_option
@@ -112,6 +118,7 @@ def privacy_report(
     generated: int,
     probes: int,
     false_match_rate: float,
+    verifier: bool,
     device: str,
     as_json: bool,
 ) -> None:
@@ -125,7 +132,9 @@ def privacy_report(
 
     about = data_of_run(run)
     faces = load_faces(data, int(about["resolution"]))
-    options = ReportOptions(generated=generated, probes=probes, false_match_rate=false_match_rate)
+    options = ReportOptions(
+        generated=generated, probes=probes, false_match_rate=false_match_rate, verifier=verifier
+    )
     report = report_on(
         run,
         faces,
@@ -148,12 +157,24 @@ def _lines(report: "PrivacyReport") -> list[str]:
             [*(_row(attack) for attack in report.attacks), *_bound(report)],
         ),
         f"succeeds: {', '.join(leaks) or 'none'}",
+        *_verifier_lines(report),
         "",
         *facts((key.replace("_", " "), value) for key, value in report.measured.items()),
         *(f"not measured: {line}" for line in report.missing),
         "",
         f"sheet for the operator only: {report.sheet}",
         f"record: {report.stage}",
+    ]
+
+
+def _verifier_lines(report: "PrivacyReport") -> list[str]:
+    found = report.measured
+    if "verifier" not in found:
+        return []
+    return [
+        "",
+        f"A face verifier accepts {found['verifier_accepts_generated']:.1%} of the generated faces as a training person,",
+        f"and {found['verifier_accepts_strangers']:.1%} of the real faces of strangers.",
     ]
 
 

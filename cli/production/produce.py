@@ -66,8 +66,15 @@ class _Reference:
     """Real faces that nothing released may resemble; none when there are no faces."""
 
     faces: Path | None
+    filter_kind: str
     false_match_rate: float
     holdout_share: float
+
+    def __post_init__(self) -> None:
+        if self.faces is None and self.filter_kind != "pixels":
+            raise UsageError(
+                f"--filter {self.filter_kind} has no faces to compare with. Name the training set with --reference FACES."
+            )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,6 +146,15 @@ class _Cluster:
     help="Share of held-out people. It must be the same as in training.",
 )
 @click.option(
+    "--filter",
+    "filter_kind",
+    cls=LongNameOption,
+    type=click.Choice(("pixels", "face")),
+    default="pixels",
+    help="How the release filter compares: 'pixels' finds copies of a photograph; 'face' is slower and recognises "
+    "more other images of the same person, but misses noisy copies (extra 'face').",
+)
+@click.option(
     "--store",
     "store_url",
     cls=LongNameOption,
@@ -203,7 +219,7 @@ class _Cluster:
     "asked", _Batch, "count", "seed", "micro_batch", "clustering", "private", "encrypt", "model_statement"
 )
 @gathered("cluster", _Cluster, "engine", "workers", "ray_address")
-@gathered("reference", _Reference, "faces", "false_match_rate", "holdout_share")
+@gathered("reference", _Reference, "faces", "filter_kind", "false_match_rate", "holdout_share")
 @target_options
 @settled_interpreter()  # torch and scikit-learn bring many objects, and two threads work side by side
 def produce(
@@ -339,7 +355,10 @@ def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "Releas
 
     faces = load_faces(reference.faces, loaded.config.generator.resolution)
     return calibrate_filter(
-        faces, holdout_share=reference.holdout_share, false_match_rate=reference.false_match_rate
+        faces,
+        holdout_share=reference.holdout_share,
+        false_match_rate=reference.false_match_rate,
+        kind=reference.filter_kind,
     )
 
 
@@ -358,6 +377,7 @@ def _ray_work(
             resolution=loaded.config.generator.resolution,
             holdout_share=reference.holdout_share,
             false_match_rate=reference.false_match_rate,
+            kind=reference.filter_kind,
         )
     return RayWork(
         generator=loaded.path.resolve(),

@@ -1,9 +1,9 @@
 """The release filter: no image leaves that is too close to a real face it was trained on.
 
-Owns the interface and a first filter, built in memory from the training faces and never written
-to disk. It recognises copies and near copies of a photograph. It is a safety net, no proof: at
-32x32 it seldom recognises *another* photograph of the same person (the measured rate is in its
-details). Only aggregates are published; there is no accept-or-reject answer for a single image
+Owns the interface, the calibration, and the filter on pixels, which is built in memory from the training faces and
+never written to disk. It recognises copies and near copies of a photograph. It is a safety net, not a proof: at
+32x32 it seldom recognises *another* photograph of the same person (the measured rate is in its details, and
+`face_filter` does better). Only aggregates are published; there is no accept-or-reject answer for a single image
 outside the producer.
 """
 
@@ -52,6 +52,13 @@ class ReleaseFilter(Protocol):
         """Aggregates for the `filter` stage: thresholds and measured rates, no face."""
 
 
+class Embeds(Protocol):
+    """The features in which a `ReferenceFilter` compares images."""
+
+    def embed(self, images: Pixels) -> Floats:
+        """(N, H, W, 3) uint8 to (N, C) unit vectors."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Embedder:
     """Pixels to unit vectors: principal components, whitened by the variation within a person."""
@@ -84,7 +91,7 @@ class Calibration:
     """Rates measured on real faces of people the references do not contain."""
 
     threshold: float
-    """Cosine similarity from which two faces count as the same photograph."""
+    """Cosine similarity from which two faces count as a match."""
     false_match_rate: float
     """Share of impostor pairs at or above the threshold."""
     impostor_pairs: int
@@ -115,10 +122,8 @@ class ReferenceFilter:
         false_match_rate: float = DEFAULT_FALSE_MATCH_RATE,
     ) -> None:
         _check_inputs(training, held_out, false_match_rate)
-        self._embedder = Embedder.fit(training)
-        plain = self._embedder.embed(training.images)
-        mirrored = self._embedder.embed(training.images[:, :, ::-1])
-        self._references = np.concatenate([plain, mirrored])
+        self._embedder, self._references = self._enrol(training)
+        self._count = len(training)
         self._identities = len(set(training.identities))
         self.calibration = self._calibrate(held_out, false_match_rate)
 
@@ -136,7 +141,7 @@ class ReferenceFilter:
         found = self.calibration
         return {
             "features": FEATURES,
-            "references": len(self._references) // 2,
+            "references": self._count,
             "reference_identities": self._identities,
             "threshold": found.threshold,
             "false_match_rate": found.false_match_rate,
@@ -145,6 +150,12 @@ class ReferenceFilter:
             "genuine_pairs": found.genuine_pairs,
             "unrelated_real_faces_rejected": found.unrelated_rejected,
         }
+
+    def _enrol(self, training: FaceSet) -> tuple[Embeds, Floats]:
+        """Return the features, and in them the training faces, followed by any variants of them."""
+        embedder = Embedder.fit(training)
+        views = (training.images, training.images[:, :, ::-1])
+        return embedder, np.concatenate([embedder.embed(images) for images in views])
 
     def _nearest(self, images: Pixels) -> Floats:
         """Best similarity of each image; memory is that of one block, however many images there are."""
@@ -156,7 +167,7 @@ class ReferenceFilter:
 
     def _calibrate(self, held_out: FaceSet, target: float) -> Calibration:
         probes = self._embedder.embed(held_out.images)
-        plain = self._references[: len(self._references) // 2]
+        plain = self._references[: self._count]
         probe_count = max(1, min(len(probes), MAX_CALIBRATION_PAIRS // len(plain)))
         spread = probes[:: max(1, len(probes) // probe_count)][:probe_count]
         impostors = np.sort((spread @ plain.T).ravel())

@@ -4,6 +4,7 @@ import json
 import math
 import shutil
 import stat
+import sys
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
@@ -31,7 +32,7 @@ from facechain.gan.stages import anchor, read_stages
 from facechain.gan.training.runs import TrainingRun
 from support.faces import made_faces, write_zip
 
-OPTIONS = ReportOptions(generated=96, probes=10_000, false_match_rate=1e-4)
+OPTIONS = ReportOptions(generated=96, probes=10_000, false_match_rate=1e-4, verifier=False)
 HOLDOUT = 0.5
 ROOMY = replace(
     TINY,
@@ -158,6 +159,15 @@ def test_what_is_missing_is_named(honest: Path, faces: FaceSet, cpu: Device, tmp
         report_on(folder, faces, device=cpu, options=OPTIONS)
 
 
+def test_the_report_goes_on_without_the_face_embedding(
+    honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "face_recognition_models", None)
+    options = replace(OPTIONS, generated=16, verifier=True)
+    (missing,) = report_on(copy_of(honest, tmp_path / "run"), faces, device=cpu, options=options).missing
+    assert "facechain-node[face]" in missing
+
+
 def test_runs_that_misread_their_data_are_told_and_not_judged(
     honest: Path, faces: FaceSet, cpu: Device, tmp_path: Path
 ) -> None:
@@ -238,6 +248,7 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert reported.exit_code == 0, reported.exception
     assert f"guarantee: ε = {told['dp_epsilon']}, δ = 0.001 per identity" in reported.stdout
     assert "membership inference" in reported.stdout
+    assert "of the real faces of strangers" in reported.stdout
     # All there is to say fits into one record.
     assert "not measured" not in reported.stdout
     strict, loose = (min(1.0, math.exp(told["dp_epsilon"]) * rate + 0.001) for rate in (0.001, 0.01))
@@ -247,6 +258,8 @@ def test_private_training_and_its_report_by_command(data: Path, tmp_path: Path) 
     assert bound.split("identity")[1].split() == ["at", "most", f"{strict:.2%}", "at", "most", f"{loose:.2%}"]
     privacy = read_stages(out / "stage.json")[-1]
     assert float(dict(privacy.details)["dp_tpr_at_most_at_fpr_0.01"]) == pytest.approx(loose, abs=1e-4)
+    assert 0 <= float(dict(privacy.details)["verifier_accepts_generated"]) <= 1
+    assert "private results" in dict(privacy.details)["dp_not_covered"]
     assert "outside of the guarantee" in dict(privacy.details)["figures"]
     assert privacy.name == f"differential privacy, ε = {told['dp_epsilon']}"
 

@@ -1,0 +1,81 @@
+"""A release filter that compares people instead of photographs, in dlib's face embedding.
+
+It is calibrated like the filter on pixels, and like that one it keeps its references in memory only.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from ..data.datasets import FaceSet, Pixels
+from ..errors import FilterError
+from ..model.face_embedding import CELEBA_CROP, SHA256, WHOLE_IMAGE, FaceEmbedding, Framing
+from .filter import Floats, ReferenceFilter
+
+FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
+FRAMING_PEOPLE = 48
+"""Two images of so many people decide between the framings."""
+
+
+class FaceEmbedder:
+    """Maps images to unit vectors that are similar for the same person."""
+
+    def __init__(self, framing: Framing) -> None:
+        self.network = FaceEmbedding(framing)
+
+    def embed(self, images: Pixels) -> Floats:
+        """(N, R, R, 3) uint8 to (N, 128) unit vectors."""
+        points = self.network.embed(images)
+        unit: Floats = points / np.linalg.norm(points, axis=1, keepdims=True)
+        return unit
+
+
+class FaceFilter(ReferenceFilter):
+    """Rejects an image that a face verifier accepts as one of the training people. See `ReferenceFilter`.
+
+    Raises:
+        MissingPackageError: the embedding's weights are not installed.
+    """
+
+    @property
+    def name(self) -> str:
+        """See `ReleaseFilter`."""
+        return "top-1-face-similarity"
+
+    def facts(self) -> dict[str, object]:
+        """See `ReleaseFilter`."""
+        features = {"features": "dlib-face-embedding", "weights_sha256": SHA256, "framing": self.framing.name}
+        return {**super().facts(), **features}
+
+    def _enrol(self, training: FaceSet) -> tuple[FaceEmbedder, Floats]:
+        """Mirror images are not enrolled: the network recognises a mirrored face by itself."""
+        self.framing = choose_framing(training)
+        embedder = FaceEmbedder(self.framing)
+        return embedder, embedder.embed(training.images)
+
+
+def choose_framing(faces: FaceSet) -> Framing:
+    """Return the framing in which two images of one person stand out most from images of different people.
+
+    Raises:
+        FilterError: fewer than two people have two images.
+    """
+    people: dict[str, list[int]] = {}
+    for number, who in enumerate(faces.identities):
+        people.setdefault(who, []).append(number)
+    pairs = np.array(
+        [images[:2] for who, images in people.items() if who and len(images) > 1][:FRAMING_PEOPLE]
+    )
+    if len(pairs) < 2:
+        raise FilterError(
+            f"fewer than two training people in {faces.source} have two images, so the face filter cannot be set up",
+            hint="add several images of some people",
+        )
+
+    def separation(framing: Framing) -> float:
+        embedder = FaceEmbedder(framing)
+        similarities = embedder.embed(faces.images[pairs[:, 0]]) @ embedder.embed(faces.images[pairs[:, 1]]).T
+        strangers = similarities[~np.eye(len(pairs), dtype=np.bool_)]
+        return float((similarities.diagonal()[:, None] > strangers).mean())
+
+    return max(FRAMINGS, key=separation)
