@@ -18,12 +18,13 @@ from ..common.producer_options import (
 if TYPE_CHECKING:
     from ...gan.metrics.evaluate import Evaluation
 
-NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18")
+NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2")
 
 
 @click.command(
     epilog=examples(
         "facechain evaluate --data faces.zip --count 5000",
+        "facechain evaluate --data faces.zip --count 2000 --network dinov2",
         "facechain evaluate --checkpoint run/ --data faces.zip --network inception --inception-weights pt_inception.pth",
     )
 )
@@ -75,6 +76,11 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18")
 )
 @click.option("--out", type=click.Path(path_type=Path), help="Folder for evaluation.json and its charts.")
 @resnet_weights_option
+@click.option(
+    "--dinov2-weights",
+    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    help="Folder with config.json and model.safetensors of facebook/dinov2-small. [default: downloaded from huggingface.co]",
+)
 @device_option
 @json_option
 def evaluate(
@@ -85,6 +91,7 @@ def evaluate(
     names: tuple[str, ...],
     inception_weights: Path | None,
     resnet_weights: Path | None,
+    dinov2_weights: Path | None,
     holdout_share: float,
     rounds: int,
     seed: int,
@@ -109,10 +116,8 @@ def evaluate(
 
     earlier = None if beside is None else read_earlier(beside)
     asked = dict.fromkeys(names) if distances else ()
-    networks = [
-        open_network(name, inception_weights=inception_weights, resnet_weights=resnet_weights)
-        for name in asked
-    ]
+    files = {"inception_weights": inception_weights, "resnet_weights": resnet_weights}
+    networks = [open_network(name, **files, dinov2_weights=dinov2_weights) for name in asked]
     loaded, stages = open_generator(checkpoint)
     faces = load_faces(data, loaded.config.generator.resolution)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)

@@ -24,6 +24,7 @@ from ..model.imagenet import IMAGENET_MEAN, IMAGENET_STD
 from ..model.kept_weights import kept_weights
 from ..model.resnet_weights import SHA256 as RESNET_SHA256
 from ..model.resnet_weights import open_resnet_weights
+from . import dinov2
 from .frechet import INPUT_SIDE, extract_features, open_extractor
 from .frechet import RESIZER as EFFICIENTNET_RESIZER
 
@@ -31,7 +32,8 @@ EFFICIENTNET = "efficientnet-lite0"
 INCEPTION = "inception"
 DLIB_FACE = "dlib-face"
 RESNET18 = "resnet18"
-NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18)
+DINOV2 = "dinov2"
+NAMES = (EFFICIENTNET, INCEPTION, DLIB_FACE, RESNET18, DINOV2)
 
 CANONICAL_INCEPTION = "6726825d"
 """First digits of the SHA-256 of torch-fidelity's conversion of the 2015 TensorFlow weights."""
@@ -74,7 +76,11 @@ class FeatureNetwork(Protocol):
 
 
 def open_network(
-    name: str, *, inception_weights: Path | None = None, resnet_weights: Path | None = None
+    name: str,
+    *,
+    inception_weights: Path | None = None,
+    resnet_weights: Path | None = None,
+    dinov2_weights: Path | None = None,
 ) -> FeatureNetwork:
     """Load a network by one of `NAMES`.
 
@@ -89,6 +95,8 @@ def open_network(
         return DlibFace()
     if name == RESNET18:
         return ResNet18(resnet_weights)
+    if name == DINOV2:
+        return Dinov2Small(dinov2_weights)
     raise ConfigError("unknown feature network", expected=", ".join(NAMES), got=name)
 
 
@@ -137,7 +145,7 @@ class InceptionV3:
 
 
 class DlibFace:
-    """dlib's face embedding, 128 values: closeness in it is likeness of persons.
+    """dlib's face embedding, 128 values, of whole images. It serves as features here and identifies nobody.
 
     Raises:
         ConfigError: its weights are not installed.
@@ -152,7 +160,7 @@ class DlibFace:
         self.weights_sha256 = face_embedding.SHA256
 
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
-        """Embeddings (N, 128) of faces that fill their images."""
+        """Embeddings (N, 128) of the images as they are, without a crop."""
         return _enlarged_features(lambda part: self._module(part * 2 - 1), images, DLIB_SIDE, on_images)
 
 
@@ -181,6 +189,26 @@ class ResNet18:
     def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
         """Pooled features (N, 512)."""
         return _enlarged_features(self._module, images, INPUT_SIDE, on_images)
+
+
+class Dinov2Small:
+    """Self-supervised features, 384 values, of a network through which no generator is ever trained.
+
+    Raises:
+        ProducerError: see `open_dinov2`.
+    """
+
+    name = DINOV2
+    canonical = False
+    resizer = f"pillow-bicubic-{INPUT_SIDE}"
+    weights_sha256 = dinov2.SHA256[dinov2.WEIGHTS_FILE]
+
+    def __init__(self, folder: Path | None) -> None:
+        self._class_tokens = dinov2.open_dinov2(folder)
+
+    def features(self, images: Pixels, on_images: OnImages = lambda _: None) -> Features:
+        """Class tokens (N, 384)."""
+        return _enlarged_features(self._class_tokens, images, INPUT_SIDE, on_images)
 
 
 @torch.inference_mode()

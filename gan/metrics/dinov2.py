@@ -1,0 +1,84 @@
+"""DINOv2-small (Oquab et al. 2023), loaded by transformers from published files that are known by their hashes.
+
+It is the network that no generator may learn from, so that its distances stay honest. Its module is private, it runs in
+inference mode on arrays of pixels, and the import contracts keep training code from importing this package.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import torch
+from torch import Tensor
+
+from ..errors import CheckpointError, MissingPackageError
+from ..model.imagenet import normalized
+
+REPOSITORY: Final = "facebook/dinov2-small"
+"""At huggingface.co; Apache-2.0."""
+REVISION: Final = "ed25f3a31f01632728cabb09d1542f84ab7b0056"
+WEIGHTS_FILE: Final = "model.safetensors"
+SHA256: Final = {
+    "config.json": "1809f83e3bdb1609a501a610ad4a742f4fd8ae44d72ca4aa0df52d1f2ac8628d",
+    WEIGHTS_FILE: "ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1",
+}
+_BY_HAND: Final = f"put {' and '.join(SHA256)} from huggingface.co/{REPOSITORY} into a folder, and name it with --dinov2-weights"
+
+
+def open_dinov2(folder: Path | None) -> Callable[[Tensor], Tensor]:
+    """Return a function from images (N, 3, S, S) in [0, 1] to class tokens (N, 384), without gradients.
+
+    Without a folder, the files come from huggingface.co or from its cache on this machine.
+
+    Raises:
+        MissingPackageError: transformers is not installed.
+        CheckpointError: the files cannot be downloaded, are missing, or are not the published ones.
+    """
+    try:
+        import transformers
+    except ImportError as error:
+        raise MissingPackageError(
+            "DINOv2 needs the package transformers, which is not installed",
+            hint="pip install 'facechain-node[dinov2]'",
+        ) from error
+    folder = folder or _download()
+    for name, expected in SHA256.items():
+        _check_file(folder / name, expected)
+    transformers.logging.disable_progress_bar()
+    network = transformers.Dinov2Model.from_pretrained(
+        folder, use_safetensors=True, local_files_only=True
+    ).eval()
+
+    @torch.inference_mode()
+    def class_tokens(images: Tensor) -> Tensor:
+        tokens: Tensor = network(pixel_values=normalized(images)).pooler_output
+        return tokens
+
+    return class_tokens
+
+
+def _check_file(path: Path, expected: str) -> None:
+    try:
+        with path.open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise CheckpointError(f"cannot read {path}: {error.strerror}", hint=_BY_HAND) from error
+    if digest != expected:
+        raise CheckpointError(
+            f"{path} is not {path.name} of {REPOSITORY}", expected=expected, got=digest, hint=_BY_HAND
+        )
+
+
+def _download() -> Path:
+    from huggingface_hub import hf_hub_download
+
+    try:
+        paths = [Path(hf_hub_download(REPOSITORY, name, revision=REVISION)) for name in SHA256]
+    except (
+        Exception
+    ) as error:  # errors of its HTTP library pass through, and that library changes between releases
+        raise CheckpointError("cannot download DINOv2-small", got=str(error), hint=_BY_HAND) from error
+    return paths[0].parent
