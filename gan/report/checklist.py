@@ -1,7 +1,7 @@
 """The paper's figures and tables one by one: where the page answers each, or why it cannot.
 
-The numbers 8, 10 and 11 of the figures 4 to 12 and 3 and 5 of the tables 3 to 8 are known to this project; what
-else the paper shows is listed by its subject.
+The numbers are those of Ul Ghani et al. 2024 (doi:10.1016/j.jksuci.2024.102036). Its figures 1 to 3 and tables 1 and 2
+describe the method and report no result.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class Item:
     """One figure, table or figure in prose."""
 
     number: str
-    """As the paper has it, where that is known."""
+    """The figure, table or section of the paper; `BY_SUBJECT` for a claim that has no single place."""
     subject: str
     section: str
     """Id of the page's section that answers it; empty where nothing can."""
@@ -56,12 +56,23 @@ PARTS: Final = {
 
 CHECKLIST: Final = (
     Item(
+        number="figure 4",
+        subject="training faces",
+        section="faces",
+        part="beside",
+        remark="photographs of real people, shown beside generated faces only if the operator asks for them",
+    ),
+    Item(number="figure 5", subject="curves of the training losses", section="training", part="losses"),
+    Item(number="figure 6", subject="grid of generated faces", section="faces", part="samples"),
+    Item(number="figure 7", subject="ROC curve, area .991", section="discriminator", part="roc"),
+    Item(
         number="figure 8",
         subject="confusion matrix of the discriminator",
         section="discriminator",
         part="matrix",
         remark="the printed one adds up to 202,599 as if no image were generated",
     ),
+    Item(number="figure 9", subject="scatter of the clusters", section="clusters", part="scatter"),
     Item(
         number="figure 10",
         subject="blocks with their faces beside height and hash",
@@ -76,99 +87,84 @@ CHECKLIST: Final = (
         part="trail",
         remark="also on the explorer's page of an image; facechain audit checks it",
     ),
+    Item(number="figure 12", subject="histograms of levels", section="pixels", part="levels"),
+    Item(number="table 3", subject="FID and Inception score", section="measured", part="distances"),
     Item(
-        number="tables 3 and 5",
-        subject="FID and Inception score",
-        section="measured",
-        part="distances",
-        remark="our sources cite both tables for these and for the training's length, not which has what",
+        number="table 3",
+        subject="comparison with other models (StyleGAN 44.11, ProGAN 45.42)",
+        section="others",
+        part="others",
+        remark="figures that others published, with their source; only this run is measured here",
     ),
     Item(
-        number="tables 3 and 5",
-        subject="training: 30 epochs, 8 h 27 min",
-        section="training",
-        part="cost",
-    ),
-    Item(number=BY_SUBJECT, subject="grid of generated faces", section="faces", part="samples"),
-    Item(
-        number=BY_SUBJECT,
-        subject="generated faces beside real ones",
-        section="faces",
-        part="beside",
-        remark="photographs of real people: only where the operator asks for them",
-    ),
-    Item(number=BY_SUBJECT, subject="curves of the training losses", section="training", part="losses"),
-    Item(number=BY_SUBJECT, subject="histograms of levels", section="pixels", part="levels"),
-    Item(
-        number=BY_SUBJECT,
-        subject="moments of the histograms, entropy, UACI",
-        section="pixels",
-        part="pixels",
-        remark="effect sizes with intervals instead of p-values",
-    ),
-    Item(
-        number=BY_SUBJECT,
+        number="table 4",
         subject="accuracy, precision, recall and F1",
         section="discriminator",
         part="matrix",
         remark="all from the one matrix",
     ),
-    Item(number=BY_SUBJECT, subject="ROC curve, area .991", section="discriminator", part="roc"),
+    Item(number="table 5", subject="training: 30 epochs, 8 h 27 min", section="training", part="cost"),
     Item(
-        number=BY_SUBJECT,
-        subject="comparison with other models (StyleGAN 44.11, ProGAN 45.42)",
-        section="others",
-        part="others",
-        remark="figures that others published, with their source; measured here is this run alone",
+        number="table 5",
+        subject="reconstruction error, MSE .0037",
+        section="",
+        part="",
+        remark="cannot be answered: an unconditional generator has no original that belongs to an image",
     ),
     Item(
-        number=BY_SUBJECT,
+        number="table 5",
         subject="time for an image, 24.8 ms",
         section="speed",
         part="speed",
         remark="for several sizes of a call",
     ),
     Item(
-        number=BY_SUBJECT,
+        number="table 5",
         subject="times to encode and decode, 11.6 and 18.2 ms",
         section="speed",
         part="codec",
-        remark="there is no encoder in the method; the times of PNG and of the commitment stand under their names",
+        remark="the method has no encoder, so the times of PNG and of the commitment are shown under their own names",
     ),
     Item(
-        number=BY_SUBJECT,
-        subject="reconstruction error, MSE .0037",
-        section="",
-        part="",
-        remark="cannot be answered: an unconditional generator has no original that belongs to an image",
-    ),
-    Item(number=BY_SUBJECT, subject="scatter of the clusters", section="clusters", part="scatter"),
-    Item(number=BY_SUBJECT, subject="faces of the clusters", section="clusters", part="medoids"),
-    Item(number=BY_SUBJECT, subject="sizes of the clusters", section="clusters", part="sizes"),
-    Item(
-        number=BY_SUBJECT,
+        number="table 5",
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
         remark="for this run's batch, clustered once more; 202,599 images: docs/benchmarks.md",
     ),
     Item(
-        number=BY_SUBJECT,
-        subject="ablation, in prose",
-        section="ablation",
-        part="ablation",
-        remark="trained with several seeds",
-    ),
-    Item(
-        number=BY_SUBJECT,
+        number="table 5",
         subject="mining, four zeros, 1 h 14 min",
         section="mining",
         part="mining",
         remark="hash rate, difficulty, blocks and time of this machine",
     ),
+    Item(number="table 6", subject="moments of the histograms", section="pixels", part="pixels"),
+    Item(
+        number="table 7",
+        subject="entropy",
+        section="pixels",
+        part="pixels",
+        remark="effect sizes with intervals instead of p-values",
+    ),
+    Item(number="table 8", subject="UACI", section="pixels", part="pixels"),
+    Item(
+        number="section 4.3",
+        subject="representative faces of the clusters",
+        section="clusters",
+        part="medoids",
+    ),
+    Item(number="section 4.3", subject="sizes of the clusters", section="clusters", part="sizes"),
+    Item(
+        number="section 6",
+        subject="ablation, in prose",
+        section="ablation",
+        part="ablation",
+        remark="trained with several seeds",
+    ),
     Item(number=BY_SUBJECT, subject="privacy, anonymity", section="privacy", part="privacy"),
     Item(
-        number=BY_SUBJECT,
+        number="section 3.1.5",
         subject="seven expressions",
         section="expression",
         part="expression",

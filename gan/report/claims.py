@@ -41,7 +41,7 @@ CLAIMS: Final = (
         figures=("kid", "kd_*", "precision_*", "recall_*", "density_*", "coverage_*"),
     ),
     Claim(
-        topic="The discriminator's accuracy, precision, recall and F1 (figure 8, its table)",
+        topic="The discriminator's accuracy, precision, recall and F1 (figure 8, table 4)",
         paper="accuracy .947, precision .948, recall .938, F1 .943; matrix 99,120 / 1,240 / 101,359 / 880",
         remark="The matrix gives .9895, .9879, .9914 and .9897, not what is printed, and adds up to 202,599 images as if all were "
         "real. A discriminator that tells fakes so well means that the generator lost. Ours all come from one matrix.",

@@ -215,7 +215,10 @@ def test_every_item_of_the_checklist_has_its_section_and_its_way_to_get_there(
         assert bool(item.part) == bool(item.section)
         assert not item.part or (item.section in sections and item.part in PARTS)
         assert item.part or item.remark
-    assert {item.number for item in CHECKLIST} >= {"figure 8", "figure 10", "figure 11", "tables 3 and 5"}
+    assert {item.number for item in CHECKLIST} >= {
+        *(f"figure {number}" for number in range(4, 13)),
+        *(f"table {number}" for number in range(3, 9)),
+    }
     bare = answers(present_parts(gather(Sources(run=everything["run"]))))
     states = {(answer.item.subject, answer.state) for answer in bare}
     assert ("grid of generated faces", "here") in states
