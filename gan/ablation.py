@@ -198,7 +198,7 @@ def _train_once(
         row = json.loads(path.read_text())
         if row.pop("budget") != budget:
             raise ConfigError(
-                f"{folder} holds a training of another budget", expected="a new --out", got=str(folder)
+                f"{folder} contains a training run with another budget", hint="choose another --out"
             )
         return dict(row)
     run = TrainingRun(

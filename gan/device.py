@@ -46,7 +46,7 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
     has_cuda = torch.cuda.is_available()
     if name == "cuda" and not has_cuda:
         raise ConfigError(
-            "no CUDA device", expected="a GPU and its driver", got="none", hint="use --device cpu"
+            "no CUDA device was found", hint="check the GPU and its driver, or use --device cpu"
         )
     kind = "cuda" if has_cuda and name != "cpu" else "cpu"
     where = torch.device(kind, number) if kind == "cuda" else torch.device(kind)

@@ -149,17 +149,18 @@ def _lines(found: "Evaluation") -> list[str]:
     if found.judgement is not None:
         matrix = found.judgement
         lines.append(
-            f"discriminator: {matrix.true_real} of {matrix.true_real + matrix.false_fake} held-out faces and "
-            f"{matrix.true_fake} of {matrix.true_fake + matrix.false_real} fakes told at {matrix.threshold_method}, "
-            f"area {matrix.auc:.3f} [{matrix.auc_interval[0]:.3f}, {matrix.auc_interval[1]:.3f}]"
+            f"discriminator: {matrix.true_real} of {matrix.true_real + matrix.false_fake} held-out faces "
+            f"and {matrix.true_fake} of {matrix.true_fake + matrix.false_real} fakes recognised at "
+            f"{matrix.threshold_method}, area {matrix.auc:.3f} [{matrix.auc_interval[0]:.3f}, "
+            f"{matrix.auc_interval[1]:.3f}]"
         )
     codec = found.codec
     lines.append(
         f"PNG {codec.png_encode_ms:g} ms to encode and {codec.png_decode_ms:g} ms to decode, commitment "
-        f"{codec.commit_ms:g} ms, {codec.png_bytes} bytes an image"
+        f"{codec.commit_ms:g} ms, {codec.png_bytes} bytes per image"
     )
     lines += [
-        f"speed at {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms a call"
+        f"speed at {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms per call"
         for item in found.speed
     ]
     return lines

@@ -223,9 +223,7 @@ def evaluate(
 
     if data.exists() and is_produced(data):
         raise UsageError(
-            f"{data} holds synthetic faces",
-            expected="labelled photographs",
-            got="images without true expressions",
+            f"{data} contains synthetic faces, which have no true expressions to evaluate against",
             advice="use: facechain expression predict",
         )
     loaded = _open_classifier(classifier)

@@ -54,9 +54,7 @@ def with_privacy(
 
     if epsilon is None:
         if delta is not None or unit is not None:
-            raise UsageError(
-                "private training", expected="--dp-epsilon with --dp-delta or --dp-unit", got="none"
-            )
+            raise UsageError("--dp-delta and --dp-unit need --dp-epsilon")
         return config
     privacy = PrivacyConfig(unit=PrivacyUnit(unit or UNITS[0]), epsilon=epsilon)
     if delta is not None:

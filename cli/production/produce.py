@@ -338,7 +338,7 @@ def _check_options(
     from ...gan.stages import is_statement_id
 
     if submit and key is None:
-        raise UsageError("no key to sign with", expected="--key NAME or --no-submit", got="neither")
+        raise UsageError("no key to sign with", advice="add --key NAME, or --no-submit")
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if model_statement is not None and not is_statement_id(model_statement):
@@ -348,7 +348,8 @@ def _check_options(
 def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
     if reference.faces is None:
         say(
-            "no reference faces named, so none is compared with real people: the batch will say 'filter: none'"
+            "no --reference is given, so the faces are not compared with real people: the batch will say "
+            "'filter: none'"
         )
         return None
     from ...gan.batch.references import calibrate_filter

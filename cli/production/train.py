@@ -153,7 +153,7 @@ def train(
         return ExitCode.OK
     _check_weights(config)
     if data is None or out is None:
-        raise click.UsageError("training needs --data FACES and --out RUN (only --dry-run does without).")
+        raise click.UsageError("training needs --data FACES and --out RUN (except with --dry-run).")
     from ...gan.device import open_device
     from ...gan.training.runs import TrainingRun
 
@@ -217,7 +217,7 @@ def _tell_overruled(own: "OwnSettings", weights: "Start | None", assignments: tu
         given["--from"] = weights.sha256
     overruled = own.overruled(given, assignments)
     if overruled:
-        say(f"the run goes on with its own settings, without {', '.join(overruled)}")
+        say(f"the run continues with its own settings and ignores {', '.join(overruled)}")
 
 
 def _facts(run: "TrainingRun", result: "RunResult") -> dict[str, object]:
@@ -279,9 +279,7 @@ def _announce(run: "TrainingRun") -> None:
         f"{run.training_images + run.heldout_images:,} for training; {trainer.device.name}"
     )
     if run.training_images < run.config.batch:
-        say(
-            f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be learned by heart"
-        )
+        say(f"fewer faces than a batch of {run.config.batch}: they are repeated, and will be memorised")
     for line in deviations(preset):
         say(f"deviation from the paper: {line}")
     if trainer.images_seen:

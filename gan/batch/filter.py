@@ -220,9 +220,7 @@ def _within_class_whitening(points: NDArray[np.float64], identities: tuple[str, 
     residuals = (points - means[person])[several]
     freedom = int(several.sum()) - int((counts > 1).sum())
     if freedom < 1:
-        raise FilterError(
-            "no person has two images", expected="several images of some people", got="one of each"
-        )
+        raise FilterError("no person has two images", hint="add several images of some people")
     scatter = residuals.T @ residuals / freedom
     spread = np.diag(points.var(axis=0))
     covariance = (1 - SHRINKAGE) * scatter + SHRINKAGE * spread

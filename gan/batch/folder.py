@@ -127,9 +127,7 @@ def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:
 def check_new(path: Path) -> None:
     """Refuse a place where something is already."""
     if path.exists():
-        raise BatchFolderError(
-            "the batch folder exists", expected="a new name", got=str(path), hint="choose another --out"
-        )
+        raise BatchFolderError(f"the batch folder {path} already exists", hint="choose another --out")
 
 
 def write_batch(

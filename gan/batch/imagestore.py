@@ -76,10 +76,7 @@ class ImageStore:
             self._files.info(bucket)
         except FileNotFoundError as error:
             raise StoreError(
-                "the image store has no such bucket",
-                expected="one that exists",
-                got=bucket,
-                hint="check --store, or create the bucket",
+                f"the image store has no bucket {bucket}", hint="check --store, or create the bucket"
             ) from error
         except OSError:
             return  # who may write objects need not be allowed to look at the bucket

@@ -150,10 +150,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
         import ray.data
     except ImportError as error:
         raise MissingPackageError(
-            "Ray is not installed",
-            expected="the package ray[data]",
-            got=str(error),
-            hint="pip install 'facechain-node[ray]', or leave --engine out",
+            f"Ray is not installed ({error})", hint="pip install 'facechain-node[ray]', or leave --engine out"
         ) from error
     try:
         if address is None:
@@ -164,9 +161,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
             ray.init(address=address, log_to_driver=False, logging_level=logging.ERROR)
     except Exception as error:  # Ray raises this very class when its processes take too long to start
         where = address or "started here"
-        raise ConfigError(
-            "no Ray cluster", expected="one that answers", got=f"{where}: {str(error).splitlines()[0]}"
-        ) from error
+        raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
     context = ray.data.DataContext.get_current()
     context.enable_progress_bars = False
     context.print_on_execution_start = False

@@ -63,7 +63,7 @@ def select_images(
     while len(indices) < count:
         if candidates > MAX_CANDIDATES_PER_IMAGE * count + micro_batch:
             raise FilterError(
-                "the release filter leaves too little",
+                "the release filter rejects too many faces",
                 expected=f"{count} of at most {MAX_CANDIDATES_PER_IMAGE * count} candidates",
                 got=str(len(indices)),
                 hint="the generator may have memorised its training set: do not release it",

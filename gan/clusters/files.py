@@ -71,10 +71,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
         import umap
     except ImportError as error:
         raise MissingPackageError(
-            "UMAP is not installed",
-            expected="the package umap-learn",
-            got=str(error),
-            hint="pip install 'facechain-node[umap]', or leave --umap out",
+            f"UMAP is not installed ({error})", hint="pip install 'facechain-node[umap]', or leave --umap out"
         ) from error
     neighbours = max(2, min(UMAP_NEIGHBOURS, len(points) - 1))
     embedding = umap.UMAP(n_neighbors=neighbours, random_state=random_state, n_jobs=1)

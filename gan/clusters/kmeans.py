@@ -63,9 +63,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
         import faiss
     except ImportError as error:
         raise MissingPackageError(
-            "the faiss backend is not installed",
-            expected="the package faiss-cpu",
-            got=str(error),
+            f"the faiss backend is not installed ({error})",
             hint="pip install 'facechain-node[faiss]', or leave --cluster-backend out",
         ) from error
     draw = np.random.Generator(np.random.Philox(random_state))

@@ -76,13 +76,13 @@ class Census:
 
     def lines(self) -> list[str]:
         """What a person is told, a line each."""
-        line = f"found {self.found:,}: {self.pictures:,} pictures taken"
+        line = f"found {self.found:,}: {self.pictures:,} images used"
         if self.tables:
             line += f", {self.tables:,} table{'s' if self.tables > 1 else ''} read"
         if self.left_out:
             line += f"; left out: {self.reasons()}"
         packed = sorted(ending for ending in PACKED if self.left_out[f"{ending} files"])
-        advice = [f"{', '.join(packed)} archives are not read: unpack them if they hold pictures"]
+        advice = [f"{', '.join(packed)} archives are not read: unpack them if they contain images"]
         return [line, *(advice if packed else ()), *self.remarks]
 
     def reasons(self) -> str:

@@ -181,7 +181,7 @@ class Intake:
             shown = "; ".join(reason for _, reason in self._problems[:PROBLEMS_SHOWN])
             rest = ", ".join(path for path, _ in self._problems[PROBLEMS_SHOWN:])
             raise DatasetError(
-                f"{len(self._problems)} pictures cannot be taken: {shown}"
+                f"{len(self._problems)} images cannot be used: {shown}"
                 + (f"; the others: {rest}" if rest else "")
             )
         if not self._frames:

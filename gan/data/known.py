@@ -26,8 +26,8 @@ def find_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:
     copies = faces.census.left_out[COPY]
     if digest == faces.former_digest != faces.digest and copies:
         return (
-            f"{run} counted {copies:,} copies as pictures of their own, so it may have trained on pictures "
-            "that it held out"
+            f"{run} counted {copies:,} copies as separate images, so it may have trained on images that it "
+            "held out"
         )
     people = len(set(faces.identities) - {""})
     if digest in {faces.digest, faces.former_digest} and str(known.get("identities", people)) != str(people):

@@ -85,8 +85,8 @@ class People:
             said[picture] = who
         if disputed:
             self._census.remarks.append(
-                f"{file.path} names a picture again with another person in {len(disputed):,} of its rows, "
-                f"first in line {disputed[0]}: the last row counts"
+                f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
+                f"its rows, first in line {disputed[0]}: the last row counts"
             )
         return {picture: who for picture, who in said.items() if who}
 
@@ -111,9 +111,9 @@ class People:
         missing = named.count("")
         if missing:
             who = (
-                "nobody is named"
+                "no people are named"
                 if missing == len(named)
-                else f"{missing:,} of {len(named):,} pictures name nobody"
+                else f"{missing:,} of {len(named):,} images have no person named"
             )
             self._census.remarks.append(
                 f"{who}: photographs of one person may lie on both sides of a split "

@@ -103,9 +103,7 @@ def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Imag
     """The picture in colour and upright, shrunk when it is large."""
     if picture.mode in LONG_SAMPLES:
         raise DatasetError(
-            f"{name} has samples of 32 bits",
-            expected="8 or 16 bits",
-            got="no word on which of them are black and white",
+            f"{name} has samples of 32 bits, whose black and white levels are not defined",
             hint="save it with 8 or 16 bits",
         )
     factor = _shrink_factor(picture.size)
@@ -158,7 +156,7 @@ def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
             f"{name} is too large",
-            expected=f"a picture that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
+            expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
             got=f"{picture.width}x{picture.height} pixels, which take {needed >> 20} MiB",
             hint="save it smaller, or as a JPEG that is not progressive",
         )

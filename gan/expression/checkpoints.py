@@ -85,7 +85,7 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     found = read_model(chosen, what="expression classifier", form=FORMAT)
     if found.about.get("classes") != list(CLASSES):
         raise CheckpointError(
-            f"{chosen} tells other classes apart",
+            f"{chosen} was trained for other classes",
             expected=", ".join(CLASSES),
             got=str(found.about.get("classes")),
         )

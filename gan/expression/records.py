@@ -194,12 +194,14 @@ def _hash(path: Path, number: int, value: object) -> bytes:
 def _check_images(path: Path, images: Sequence[ImageExpression], file_hashes: Sequence[bytes]) -> None:
     if len(images) != len(file_hashes):
         raise DatasetError(
-            f"{path} speaks of other images", expected=f"{len(file_hashes)} images", got=str(len(images))
+            f"{path} describes other images", expected=f"{len(file_hashes)} images", got=str(len(images))
         )
     for image, expected in zip(images, file_hashes, strict=True):
         if image.file_hash != expected:
             raise DatasetError(
-                f"{path} speaks of another {image.name}", expected=expected.hex(), got=image.file_hash.hex()
+                f"{path} describes a different {image.name}",
+                expected=expected.hex(),
+                got=image.file_hash.hex(),
             )
 
 

@@ -183,12 +183,7 @@ def write_images(
     """
     out.mkdir(parents=True, exist_ok=True)
     if any(out.glob("*.png")):
-        raise ConfigError(
-            "output folder holds images",
-            expected="an empty folder",
-            got=str(out),
-            hint="choose another --out",
-        )
+        raise ConfigError(f"the output folder {out} already contains images", hint="choose another --out")
     objects: list[ImageObject] = []
     started = time.monotonic()
     for index, pixels in renderer.render(range(first, first + count)):

@@ -231,10 +231,9 @@ def _cached_inception() -> Path:
     path = kept_weights(INCEPTION_FILE)
     if not path.exists():
         raise ConfigError(
-            "the canonical Inception weights are not at hand, and nothing is downloaded",
-            expected=f"--inception-weights PATH, or {path}",
-            got="neither",
-            hint=f"use --network {EFFICIENTNET}, whose distance is reported under its own name",
+            f"the canonical Inception weights are not at {path}, and facechain does not download them",
+            hint=f"pass --inception-weights PATH, or use --network {EFFICIENTNET}, whose distance is "
+            "reported under its own name",
         )
     return path
 
@@ -244,10 +243,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
         from torch_fidelity.feature_extractor_inceptionv3 import FeatureExtractorInceptionV3
     except ImportError as error:
         raise MissingPackageError(
-            "torch-fidelity is not installed",
-            expected="the package torch-fidelity",
-            got=str(error),
-            hint="pip install 'facechain-node[evaluation]'",
+            f"torch-fidelity is not installed ({error})", hint="pip install 'facechain-node[evaluation]'"
         ) from error
     try:
         torch.load(weights, map_location="cpu", weights_only=True)  # torch-fidelity would run what is inside

@@ -189,16 +189,12 @@ def state_to_resume(run: Path, *, resume: bool) -> Path | None:
     newest = newest_state(run)
     if newest is not None and not resume:
         raise ConfigError(
-            "the run folder holds a run",
-            expected="a new folder",
-            got=str(run),
-            hint="add --resume to continue it",
+            f"{run} already contains a training run",
+            hint="add --resume to continue it, or choose another --out",
         )
     if newest is None and resume:
         raise ConfigError(
-            "there is nothing to resume",
-            expected="a run folder with a checkpoint",
-            got=f"none in {run}",
+            f"there is nothing to resume: {run} has no checkpoint",
             hint="check --out, or leave --resume out to start",
         )
     return newest

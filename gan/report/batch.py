@@ -91,7 +91,7 @@ def trail(
         return ()
     record = records[0]
     cluster = "none" if record.cluster == NO_CLUSTER else str(record.cluster)
-    block = "not sealed" if part.height is None else f"block {part.height}"
+    block = "not in a block" if part.height is None else f"block {part.height}"
     steps = [
         ("image", f"generator index {record.generator_index}, cluster {cluster}"),
         ("pixels, SHA-256", record.pixel_hash.hex()),

@@ -57,9 +57,7 @@ def check_evaluation(
         isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
     ):
         raise ReportError(
-            f"{folder / REPORT_FILE} was written by an earlier release",
-            expected="verdicts with their intervals",
-            got="verdicts without",
+            f"{folder / REPORT_FILE} was written by an earlier release and lacks confidence intervals",
             hint="run facechain evaluate again",
         )
 

@@ -82,7 +82,7 @@ CHECKLIST: Final = (
     ),
     Item(
         number="figure 11",
-        subject="one image with its trail through the chain",
+        subject="one image with its provenance on the chain",
         section="ledger",
         part="trail",
         remark="also on the explorer's page of an image; facechain audit checks it",

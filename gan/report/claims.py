@@ -23,15 +23,16 @@ CLAIMS: Final = (
     Claim(
         topic="Inception score",
         paper="13.99",
-        remark="Other models of CelebA score 1.7 to 3.9, and CIFAR-10's own images 11.24: a set without ImageNet's classes "
-        "cannot reach it. Read ours beside the score of the real faces only.",
+        remark="Other models of CelebA score 1.7 to 3.9, and CIFAR-10's own images 11.24: a set without "
+        "ImageNet's classes cannot reach it. Compare this run's score only with that of the real faces.",
         figures=("inception_score", "is_*"),
     ),
     Claim(
         topic="Fréchet distance",
         paper="35.50, called the state of the art",
-        remark="SNGAN has 5.71 and diffusion GANs 1.69 on CelebA at 64x64; neither number of images nor resizer nor weights are "
-        "given, and the formula lacks a square. Features of another network do not compare with it.",
+        remark="SNGAN has 5.71 and diffusion GANs 1.69 on CelebA at 64x64; the paper gives neither the number "
+        "of images, nor the resizing method, nor the weights, and its formula lacks a square. "
+        "Distances in the features of another network are not comparable.",
         figures=("fid", "fd_*"),
     ),
     Claim(
@@ -43,54 +44,58 @@ CLAIMS: Final = (
     Claim(
         topic="The discriminator's accuracy, precision, recall and F1 (figure 8, table 4)",
         paper="accuracy .947, precision .948, recall .938, F1 .943; matrix 99,120 / 1,240 / 101,359 / 880",
-        remark="The matrix gives .9895, .9879, .9914 and .9897, not what is printed, and adds up to 202,599 images as if all were "
-        "real. A discriminator that tells fakes so well means that the generator lost. Ours all come from one matrix.",
+        remark="The matrix gives .9895, .9879, .9914 and .9897, not what is printed, and adds up to 202,599 "
+        "images as if all were real. If a discriminator recognises fakes so well, the generator is "
+        "poor. This run's figures all come from one matrix.",
         figures=("discriminator",),
     ),
     Claim(
         topic="UACI of generated and real images",
         paper=".345, “high similarity”",
-        remark="Independent noise has a third (33.5 in percent, as here). An unconditional generator has no corresponding real image; three kinds of random "
-        "pairs show what the figure can say.",
+        remark="Two images of independent noise also score a third (33.5 in percent, the unit used here). An "
+        "unconditional generator has no corresponding real image, so three kinds of random pairs are "
+        "shown for comparison.",
         figures=("uaci", "effect_uaci"),
     ),
     Claim(
         topic="Entropy of the images",
         paper="7.28 ± .17 against 7.31 ± .19, p > .05",
-        remark="With 202,599 images a side that is t = 53: the difference is beyond doubt. Whether it is large is what an "
-        "effect size says.",
+        remark="With 202,599 images in each set, that is t = 53, so the difference is significant. An effect "
+        "size shows whether it is large.",
         figures=("pixel_entropy", "effect_entropy"),
     ),
     Claim(
         topic="Moments of the histogram",
         paper="close",
-        remark="Necessary and not sufficient: the mean face passes. Kurtosis here is excess kurtosis.",
+        remark="Matching moments do not show that faces are realistic: even the mean face matches them. "
+        "Kurtosis here is excess kurtosis.",
         figures=("effect_mean", "effect_deviation", "effect_skewness", "effect_kurtosis"),
     ),
     Claim(
         topic="Reconstruction error, time to encode and decode",
         paper="MSE .0037; 11.6 and 18.2 ms",
-        remark="There is no encoder and there are no pairs: neither can be measured. Coding an image as PNG and committing to it "
-        "take time, and stand here under their own names.",
+        remark="There is no encoder and there are no pairs: neither can be measured. The times to encode an "
+        "image as PNG and to compute its commitment are shown instead.",
         figures=("codec",),
     ),
     Claim(
         topic="Training",
         paper="8 h 27 min, 200 images a second on an RTX 3090",
-        remark="At .77 GFLOP an image that is 0.4% of the card: the loader waited.",
+        remark="At .77 GFLOP an image that is 0.4% of the card's capacity, so loading the data was the "
+        "bottleneck.",
         figures=("training",),
     ),
     Claim(
         topic="Generation",
         paper="24.8 ms an image",
-        remark="One image at a time; in a larger call an image costs a fraction of that.",
+        remark="That is for one image at a time. In a larger batch, an image takes a fraction of that.",
         figures=("speed",),
     ),
     Claim(
         topic="Clustering into 125",
         paper="32 min for 202,599 images",
-        remark="The paper's algorithm clusters the real images; here the generated ones are clustered. Clusters group looks and "
-        "hide nobody.",
+        remark="The paper's algorithm clusters the real images; here the generated ones are clustered. "
+        "Clusters group similar faces and do not anonymise anyone.",
         figures=("clustering",),
     ),
     Claim(
@@ -103,7 +108,7 @@ CLAIMS: Final = (
     Claim(
         topic="“Privacy-preserving”, “anonymised”",
         paper="claimed",
-        remark="No noise, no bound, no filter and no test is described. What is known of this run stands under Privacy.",
+        remark="No noise, no bound, no filter and no test is described. See the section Privacy for this run.",
         figures=("privacy",),
     ),
     Claim(

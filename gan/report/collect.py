@@ -210,7 +210,7 @@ def _receipt(
     if receipt is None or document is None:
         return {}, ()
     if batch is None:
-        raise ReportError("a receipt speaks of a batch", expected="--batch beside --receipt", got="no batch")
+        raise ReportError("--receipt needs the batch that it belongs to", hint="add --batch BATCH")
     try:
         told = _told_receipt(document)
         items = {str(item["label"]): dict(item) for item in told["stages"] if item["id"] is not None}
@@ -258,7 +258,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[Placed]) -> di
     samples = sorted((run / SAMPLES).glob("*.png"))
     wanted = {
         "first": (samples[0] if samples else None, "the same 64 latents after the first checkpoint"),
-        "samples": (samples[-1] if samples else None, "64 faces of the averaged generator, none picked"),
+        "samples": (samples[-1] if samples else None, "64 faces of the averaged generator, not hand-picked"),
         "losses": (run / LOSSES_FILE, "losses and scores over images seen"),
         "roc": (evaluation / ROC_FILE, "the discriminator on held-out people and fresh fakes"),
         "levels": (evaluation / PIXELS_FILE, "levels of each colour in generated faces and held-out people"),
@@ -284,7 +284,7 @@ def _drawn(sources: Sources, parts: Sequence[Placed]) -> dict[str, Picture]:
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
         found["real"] = Picture(
-            caption="photographs of people that training never saw: the data set's terms hold for this page",
+            caption="photographs of people that training never saw: the data set's terms apply to this page",
             data=_embedded(grid),
         )
     sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None

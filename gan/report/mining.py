@@ -64,7 +64,7 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
         ("hash rate", f"{rate / 1e6:.2f} million a second of processor time"),
     ]
     if statements:
-        where = f", sealed in {_heights(heights)}" if heights else ", not on a chain yet"
+        where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
         found.append(("this run's batch", f"{statements} statements{where}"))
     found += [
         (

@@ -13,7 +13,7 @@ VERDICTS: Final = (
     ("precision", ".948", ".9879"),
     ("recall", ".938", ".9914"),
     ("f1", ".943", ".9897"),
-    ("auc", ".991", "not to be had from a matrix"),
+    ("auc", ".991", "cannot be computed from a matrix"),
 )
 """Name, as the paper prints it, and as it follows from the matrix that the paper prints."""
 

@@ -35,8 +35,6 @@ def _lock(descriptor: int, folder: Path) -> None:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
         raise ConfigError(
-            "the run folder is in use",
-            expected="a folder that no other process trains into",
-            got=str(folder),
-            hint="wait for the other training to end",
+            f"the run folder {folder} is in use by another training process",
+            hint="wait for it to end, or choose another --out",
         ) from error

@@ -164,9 +164,8 @@ class TrainingRun:
             return variety(self.training.images[:VARIETY_IMAGES])
         if not self.heldout_images:
             raise PrivacyError(
-                "private training looks at held-out people only",
-                expected="a hold-out share with people in it",
-                got="nobody",
+                "private training is monitored on held-out people only, but nobody is held out",
+                hint="raise the hold-out share",
             )
         return variety(self.held_out.images[:VARIETY_IMAGES])
 

@@ -90,7 +90,7 @@ class Start:
                 "the run cannot start from this discriminator",
                 expected=str(config.discriminator),
                 got=str(self.generator.config.discriminator),
-                hint="start from the run's generator.safetensors: then the discriminator begins anew",
+                hint="start from the run's generator.safetensors: then the discriminator starts from scratch",
             )
 
 

@@ -350,7 +350,7 @@ async def _listen(host: str, port: int) -> socket.socket:
     except OSError as error:
         raise ListenFailed(
             Reason.CANNOT_LISTEN,
-            f"{host}:{port}: expected a free address, got {error.strerror}; choose another one",
+            f"cannot listen for peers on {host}:{port}: {error.strerror}; choose another --listen",
         ) from error
 
 

@@ -352,7 +352,7 @@ CASES = (
     case(bad_toml, 3, "config.toml", "is not valid TOML", "line 1"),
     case(unknown_key, 3, "config.toml", "'minig'", "did you mean"),
     case(wrong_type, 3, "config.toml", "max_inbound", "expected", "'many'"),
-    case(taken_peer_port, 5, "127.0.0.1:", "expected a free address", "in use", "choose another"),
+    case(taken_peer_port, 5, "127.0.0.1:", "cannot listen for peers", "in use", "choose another"),
     case(taken_api_port, 5, "127.0.0.1:", "the API cannot listen", "in use", "choose another"),
     case(store_of_another_network, 5, "expected", "got"),
     case(store_in_use, 5, "in use by process", "choose another --data-dir"),

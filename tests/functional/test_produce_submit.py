@@ -65,7 +65,7 @@ def test_the_receipt_puts_faces_and_stages_into_the_report(
     for stage in told["stages"]:
         assert f"{stage['id']}, block {stage['height']}" in text
     assert "Faces and their blocks" in text
-    assert f"{len(told['stages']) + 1} statements, sealed in" in text
+    assert f"{len(told['stages']) + 1} statements, included in" in text
 
 
 def test_what_is_produced_encrypted_leaves_encrypted(

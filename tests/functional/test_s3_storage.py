@@ -182,7 +182,7 @@ def test_a_producer_stores_its_images(url):
     store = ImageStore(url)
     store.check()
     assert store.get(store.put(ONE.data)) == ONE.data
-    with pytest.raises(StoreError, match="no such bucket"):
+    with pytest.raises(StoreError, match="has no bucket"):
         ImageStore("s3://mistyped/faces").check()
 
 

@@ -224,7 +224,7 @@ async def test_a_taken_port_cannot_be_listened_on(tmp_path: Path) -> None:
             local=local_node(3),
             on_connection=failures.serve,
         )
-        with pytest.raises(ListenFailed, match=f"127.0.0.1:{listener.port}: expected a free address"):
+        with pytest.raises(ListenFailed, match=f"cannot listen for peers on 127.0.0.1:{listener.port}: "):
             await second.__aenter__()
 
 

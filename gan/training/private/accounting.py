@@ -120,7 +120,7 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
                 accountant="rdp",
             )
         except ValueError as error:
-            raise PrivacyError("no noise keeps to the budget", got=str(error)) from error
+            raise PrivacyError("no noise level meets the privacy budget", got=str(error)) from error
     high, low = float(enough), float(enough) * RDP_LOOSENESS
     for _ in range(NOISE_HALVINGS):
         middle = (low + high) / 2

@@ -79,10 +79,9 @@ def require_secret(secret: Secret | None) -> Secret:
     """
     if secret is None:
         raise PrivacyError(
-            "the secret of this run is gone",
-            expected="secret/noise.key in the run folder",
-            got="none",
-            hint="steps since the checkpoint would spend privacy twice: start a new run",
+            "the secret of this run is gone: secret/noise.key is missing from the run folder",
+            hint="start a new run, because repeating the steps since the checkpoint would spend the "
+            "privacy budget twice",
         )
     return secret
 

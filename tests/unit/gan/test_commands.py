@@ -117,7 +117,7 @@ def test_a_resumed_run_keeps_its_own_settings(tmp_path: Path) -> None:
     assert json.loads(same.stdout)["images_seen"] == json.loads(first.stdout)["images_seen"] == 32
     assert "own settings" not in same.stderr
     other = invoke("train", *out, *settings, "--images", 64, "--set", "flip=false", "--resume")
-    assert "own settings, without --images 64 (it has 32), --set flip=false\n" in other.stderr
+    assert "own settings and ignores --images 64 (it has 32), --set flip=false\n" in other.stderr
     assert json.loads(other.stdout)["finished"]
 
 
@@ -142,7 +142,7 @@ def test_a_folder_that_another_process_trains_into_is_refused(tmp_path: Path) ->
         assert other.stdout.readline() == b"held\n"
         data = write_zip(made_faces(people=8, per_person=4), tmp_path / "faces.zip")
         refused = invoke("train", *options(data, tmp_path / "run"), "--images", "16")
-        assert "expected a folder that no other process trains into" in str(refused.exception)
+        assert "is in use by another training process" in str(refused.exception)
         other.kill()
     with held(tmp_path / "run"):
         pass
@@ -252,7 +252,7 @@ def test_bad_input_ends_in_one_line_and_exit_code_3(
     monkeypatch.chdir(tmp_path)
     assert run([command, *arguments]) == 3
     said = capsys.readouterr().err
-    lines = [line for line in said.splitlines() if not line.startswith("no reference faces")]
+    lines = [line for line in said.splitlines() if not line.startswith("no --reference is given")]
     assert len(lines) == 1
     assert lines[0].startswith("error: ")
     assert not (tmp_path / "batch").exists()
@@ -288,7 +288,7 @@ def test_screen_and_run_folder_count_the_files(tmp_path):
     data = write_folder(faces, tmp_path / "faces")
     write_zip(faces, data / "again.zip")
     told = invoke("train", *options(data, tmp_path / "run"), "--images", 8).stderr
-    assert "32 pictures taken" in told
+    assert "32 images used" in told
     assert "copies of other pictures (32)" in told
     files = json.loads((tmp_path / "run/dataset.json").read_text())["files"]
     assert (files["pictures"], files["left_out"]) == (32, {"copies of other pictures": 32})

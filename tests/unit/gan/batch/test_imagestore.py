@@ -80,7 +80,7 @@ def test_a_bucket_is_never_created_and_an_object_uploaded_once() -> None:
     assert [path.lstrip("/") for path in Buckets.uploads] == [f"faces/batch/{name.hex()[:2]}/{name.hex()}"]
     assert store.get(name) == b"face"
     mistyped = ImageStore("oci://fases/batch")
-    with pytest.raises(StoreError, match="no such bucket"):
+    with pytest.raises(StoreError, match="has no bucket"):
         mistyped.check()
     with pytest.raises(StoreError, match="cannot write"):
         mistyped.put(b"face")

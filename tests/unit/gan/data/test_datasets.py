@@ -70,17 +70,17 @@ def test_what_is_left_out_is_counted_by_kind(tmp_path: Path) -> None:
         (root / name).write_bytes(b"x")
     lines = open_dataset(root, resolution=16).census.lines()
     assert lines[0] == (
-        "found 8: 2 pictures taken, 1 table read; left out: .rar files (1), .txt files (2), "
+        "found 8: 2 images used, 1 table read; left out: .rar files (1), .txt files (2), "
         "hidden or system files (1), other files (1)"
     )
-    assert lines[1] == ".rar archives are not read: unpack them if they hold pictures"
+    assert lines[1] == ".rar archives are not read: unpack them if they contain images"
 
 
 def test_every_damaged_picture_is_named_at_once(tmp_path: Path) -> None:
     for name in ("a.png", "b.jpg"):
         (tmp_path / name).write_text(f"no picture, but {name}")
     (tmp_path / "good.png").write_bytes(png(np.zeros((9, 9, 3), dtype=np.uint8)))
-    with pytest.raises(DatasetError, match=r"2 pictures cannot be taken: a\.png cannot.*b\.jpg cannot"):
+    with pytest.raises(DatasetError, match=r"2 images cannot be used: a\.png cannot.*b\.jpg cannot"):
         open_dataset(tmp_path, resolution=16)
 
 
@@ -219,7 +219,7 @@ def test_members_that_do_not_unpack_are_all_named(tmp_path):
         for name in names:
             archive.writestr(name, name)
             archive.getinfo(name).CRC ^= 1
-    with pytest.raises(DatasetError, match="12 pictures cannot be taken") as raised:
+    with pytest.raises(DatasetError, match="12 images cannot be used") as raised:
         open_dataset(tmp_path / "a.zip", resolution=16)
     assert all(name in str(raised.value) for name in names)
 

@@ -40,7 +40,7 @@ def test_a_picture_that_was_saved_again_is_a_copy(name, side, options, tmp_path)
     faces = open_dataset(tmp_path, resolution=16)
     assert len(faces) == 5
     assert faces.census.left_out == {"copies of other pictures": 5}
-    assert "counted 5 copies as pictures" in find_fault({"digest": faces.former_digest}, faces)
+    assert "counted 5 copies as separate images" in find_fault({"digest": faces.former_digest}, faces)
 
 
 def test_copies_are_found_where_many_people_have_files_of_one_name(tmp_path):

@@ -55,14 +55,14 @@ def test_folders_whose_files_are_numbered_anew_are_people(tmp_path: Path) -> Non
 def test_other_folders_are_no_people_and_that_is_told(names: tuple[str, ...], tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures(*names))
     assert set(faces.identities) == {""}
-    assert "nobody is named: photographs of one person may lie on both sides" in faces.census.remarks[0]
+    assert "no people are named: photographs of one person may lie on both sides" in faces.census.remarks[0]
 
 
 def test_a_table_of_people_decides_over_folders(tmp_path: Path) -> None:
     files = pictures("n01/0001.png", "n02/0001.png") | {"labels.csv": "file,identity\nn01/0001.png,Ann\n"}
     faces = opened(tmp_path, files)
     assert faces.identities == ("Ann", "")
-    assert faces.census.remarks[0].startswith("1 of 2 pictures name nobody")
+    assert faces.census.remarks[0].startswith("1 of 2 images have no person named")
 
 
 @pytest.mark.parametrize("letters", ["labels.csv", "Labels.CSV"])
@@ -159,13 +159,13 @@ def test_a_stray_picture_costs_nobody_else_their_name(tmp_path):
     faces = opened(tmp_path, pictures("Ann/Ann_1.png", "Ann/scan.png", "Bo/Bo_1.png", "cover.png"))
     assert faces.identities == ("Ann", "Ann", "Bo", "")
     assert faces.census.remarks[0].startswith("2 people")
-    assert faces.census.remarks[1].startswith("1 of 4 pictures name nobody")
+    assert faces.census.remarks[1].startswith("1 of 4 images have no person named")
 
 
 def test_folders_below_a_person_are_not_taken_for_people(tmp_path):
     faces = opened(tmp_path, pictures("Ann/summer/1.png", "Ann/winter/1.png", "Bo/summer/1.png"))
     assert faces.identities == ("", "", "")
-    assert faces.census.remarks[0].startswith("nobody is named")
+    assert faces.census.remarks[0].startswith("no people are named")
 
 
 def test_people_are_found_below_the_parts_of_a_data_set(tmp_path):
@@ -203,4 +203,7 @@ def test_two_people_for_one_picture_are_told(tmp_path):
     table = "file,identity\n0.png,Ann\n0.png,ANN\n0.png,Bo\n"
     faces = opened(tmp_path, pictures("0.png") | {"labels.csv": table})
     assert faces.identities == ("Bo",)
-    assert "again with another person in 1 of its rows, first in line 4" in faces.census.remarks[0]
+    assert (
+        "a different person to an already listed image in 1 of its rows, first in line 4"
+        in faces.census.remarks[0]
+    )

@@ -49,7 +49,7 @@ def test_a_scan_of_16_bits_whose_zero_is_white_is_no_negative(most_pixels, monke
 
 @pytest.mark.parametrize("kind", [np.int32, np.float32])
 def test_grey_of_32_bits_is_not_guessed(kind: type) -> None:
-    with pytest.raises(DatasetError, match=r"a\.tif has samples of 32 bits: expected 8 or 16 bits"):
+    with pytest.raises(DatasetError, match=r"a\.tif has samples of 32 bits, .*; save it with 8 or 16 bits"):
         decode_image("a.tif", saved(Image.fromarray(SLOPE.astype(kind)), "TIFF"), None)
 
 

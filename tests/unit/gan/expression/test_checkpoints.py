@@ -52,7 +52,7 @@ def test_files_that_are_no_classifier_are_refused(classifier: LoadedClassifier, 
     with pytest.raises(CheckpointError, match="no expression classifier"):
         load_classifier(other)
     classes = with_metadata(classifier.path, tmp_path / "b.safetensors", classes=["glad"])
-    with pytest.raises(CheckpointError, match="tells other classes apart"):
+    with pytest.raises(CheckpointError, match="was trained for other classes"):
         load_classifier(classes)
 
 

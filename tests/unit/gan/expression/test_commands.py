@@ -141,7 +141,7 @@ def test_synthetic_faces_get_a_distribution_and_never_an_accuracy(
 ) -> None:
     batch = make_batch(tmp_path / "batch")
     refused = invoke("evaluate", "--data", batch, "--classifier", expression_run)
-    assert "holds synthetic faces" in str(refused.exception)
+    assert "contains synthetic faces" in str(refused.exception)
     told = done("predict", batch, "--classifier", expression_run)
     assert told["n"] == 5
     assert not MEASURED & (set(told) - {"n"})
@@ -179,7 +179,7 @@ def test_a_batch_is_annotated_and_the_annotation_checked(tmp_path: Path, express
     assert done("show", batch / "expressions.jsonl")["n"] == 5
     other = make_batch(tmp_path / "other", count=4)
     (batch / "expressions.jsonl").rename(other / "expressions.jsonl")
-    assert "speaks of other images" in str(invoke("show", other).exception)
+    assert "describes other images" in str(invoke("show", other).exception)
     (other / "manifest.json").write_text("{}")
     assert "is no manifest" in str(invoke("show", other).exception)
 

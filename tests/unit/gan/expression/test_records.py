@@ -60,8 +60,8 @@ def change(number: int, **values: object) -> Callable[[Lines], Lines]:
         (change(3, confidence=0.999), "line 4: expected"),
         (change(3, expression="bored"), "line 4: expected"),
         (lambda lines: lines[:3], "images: expected 3, got 2"),
-        (lambda lines: [lines[0], lines[2], lines[1], lines[3]], "speaks of another 00000001.png"),
-        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "speaks of other images: expected 3 images"),
+        (lambda lines: [lines[0], lines[2], lines[1], lines[3]], "describes a different 00000001.png"),
+        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "describes other images: expected 3 images"),
         (lambda _: [], "no table of expressions"),
     ],
 )

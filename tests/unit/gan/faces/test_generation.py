@@ -117,5 +117,5 @@ def test_written_images_are_lossless_and_listed(loaded: LoadedGenerator, cpu: De
         assert file.read_bytes() == encode_png(pixels)
     manifest = json.loads((tmp_path / "out/manifest.json").read_text())
     assert [item["size"] for item in manifest["objects"]] == [file.stat().st_size for file in files]
-    with pytest.raises(ConfigError, match="holds images"):
+    with pytest.raises(ConfigError, match="already contains images"):
         write_images(renderer, tmp_path / "out", count=1)

@@ -51,7 +51,7 @@ def test_canonical_weights_are_taken_from_the_cache_and_never_downloaded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("TORCH_HOME", str(tmp_path))
-    with pytest.raises(ConfigError, match="nothing is downloaded"):
+    with pytest.raises(ConfigError, match="does not download them"):
         open_network("inception")
     cached = tmp_path / "hub/checkpoints" / INCEPTION_FILE
     cached.parent.mkdir(parents=True)

@@ -182,7 +182,7 @@ def test_runs_that_misread_their_data_are_told_and_not_judged(
         report_on(folder, faces, device=cpu, options=OPTIONS)
     (folder / "dataset.json").write_text(json.dumps({**known, "digest": "22" * 32}))
     twice = replace(faces, former_digest="22" * 32, census=Census(left_out=Counter({COPY: 270})))
-    with pytest.raises(PrivacyError, match="counted 270 copies as pictures of their own") as caught:
+    with pytest.raises(PrivacyError, match="counted 270 copies as separate images") as caught:
         report_on(folder, twice, device=cpu, options=OPTIONS)
     assert "is too low" not in str(caught.value)
     (stages := json.loads((folder / "stage.json").read_text()))["stages"][-1]["details"].append(

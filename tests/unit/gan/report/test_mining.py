@@ -18,7 +18,7 @@ def test_what_the_papers_hour_would_have_taken_follows_from_its_zeros() -> None:
     )
     assert mined.hashes_per_second == 2_000_000
     told = dict(rows(mined, statements=5, heights=(8, 9, 9)))
-    assert told["this run's batch"] == "5 statements, sealed in 2 blocks, 8 to 9"
+    assert told["this run's batch"] == "5 statements, included in 2 blocks, 8 to 9"
     assert told["as the paper mines, a block for each of 202,599 images"].startswith(
         "1.33e+10 hashes: 1 h 51 min"
     )

@@ -245,7 +245,7 @@ def test_faces_that_no_block_holds_are_not_shown_as_registered(
         Sources(run=everything["run"], batch=everything["batch"], receipt=tmp_path / "receipt.json")
     )
     assert "sheet" not in found.pictures
-    assert dict(found.trail)["batch statement"] == f"{STATEMENTS['part']}, not sealed (queued)"
+    assert dict(found.trail)["batch statement"] == f"{STATEMENTS['part']}, not in a block (queued)"
 
 
 def test_the_batch_is_clustered_again_as_its_record_says(everything: dict[str, Path]) -> None:

@@ -14,4 +14,4 @@ def test_it_ends_with_the_process_that_held_it(tmp_path: Path) -> None:
         again = subprocess.run(
             [sys.executable, "-c", HOLD + "pass", str(tmp_path)], check=False, capture_output=True
         )
-    assert b"the run folder is in use" in again.stderr
+    assert b"is in use by another training process" in again.stderr

@@ -121,7 +121,7 @@ def test_resume_refuses_other_data_and_other_configuration(cpu: Device, tmp_path
 
 def test_resume_without_a_run_is_refused_and_leaves_nothing(cpu: Device, tmp_path: Path) -> None:
     folder = tmp_path / "run"
-    with pytest.raises(ConfigError, match=f"nothing to resume.*none in {folder}"):
+    with pytest.raises(ConfigError, match=f"nothing to resume: {folder} has no checkpoint"):
         TrainingRun(folder, config=TINY, faces=FACES, device=cpu, resume=True)
     assert not folder.exists()
 
