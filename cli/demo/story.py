@@ -123,7 +123,7 @@ class Demonstration:
         """End the nodes and remove the folder, unless they are to be kept; stop the clock."""
         try:
             if keep and self._network is not None:
-                say(f"left running; end it with: facechain testnet down --dir {self.network.record.root}")
+                say(f"left running; stop it with: facechain testnet down --dir {self.network.record.root}")
                 say(f"faces and pictures stay in {self.root}")
                 return
             if self._network is not None:
