@@ -8,8 +8,7 @@
 #   PACKAGES=…   what make constraints renews, and nothing else (default: everything)
 #   SECONDS=…    how long make fuzz fuzzes in all; TARGET=… one decoder only; KEEP=1 replaces the corpus by what was found
 #   KILLS=…      how often make check-store and check-service kill; FAULTS=… calls of each kind that make check-io lets fail; SEED=…
-#   BENCH=…      what make bench measures: pow, submit, produce, audit, sync, propagation, growth, footprint, paper or any
-#                other tests/bench/bench_….py; ARGS=… are its arguments
+#   BENCH=…      the script of tests/bench that make bench runs, such as sync or mark; ARGS=… are its arguments
 #   IMAGES=…     faces of make check-marks
 #   NODES=…      nodes of make check-net; PERTURBATIONS=… what is done to them
 
@@ -32,7 +31,7 @@ KILLS ?= 200
 FAULTS ?= 6
 SEED ?= 1
 MODULES ?= $(addprefix consensus/,validation.py work.py base/merkle.py chain.py)
-BENCHES = $(if $(BENCH),$(BENCH:%=tests/bench/bench_%.py),$(sort $(wildcard tests/bench/bench_*.py)))
+BENCHES = $(if $(BENCH),printf '%s\n' $(BENCH:%='% $(ARGS)'),grep '^[a-z]' tests/bench/manual.txt)
 # Without its dependencies: its opencv-python would overwrite our opencv-python-headless.
 install_watermark_peer = $(BIN)/python -c 'import importlib.util as u, sys; sys.exit(not u.find_spec("imwatermark"))' \
   || $(PIP) install --quiet $(PIP_ARGS) --no-deps invisible-watermark==0.2.0 >&2
@@ -91,9 +90,10 @@ constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGE
 	  --no-annotate --custom-compile-command 'make constraints' --output-file constraints.txt \
 	  $(if $(PACKAGES),$(addprefix --upgrade-package=,$(PACKAGES)),--upgrade) pyproject.toml
 
-bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=pow|submit|produce|audit|sync|propagation|growth|footprint alone
-	@$(if $(filter %/bench_mark.py,$(BENCHES)),$(install_watermark_peer))
-	@for bench in $(BENCHES); do echo "== $$bench" >&2; PYTHONPATH=tests $(BIN)/python "$$bench" $(if $(BENCH),$(ARGS)); done
+bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=NAME runs tests/bench/bench_NAME.py alone
+	@$(BENCHES) | while read -r name arguments; do \
+	  echo "== $$name $$arguments" >&2; PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null; \
+	done
 
 check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and check what is left
 	@PYTHONPATH=tests $(BIN)/python tests/fault/check_store.py --kills $(KILLS) --seed $(SEED)
