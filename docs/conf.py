@@ -12,7 +12,7 @@ sys.path.insert(0, str(Path(__file__).parent / "site"))
 project = "facechain"
 root_doc = "docs/index"
 include_patterns = ["*.md", *(f"{folder}/**.md" for folder in ("docs", "gan", "media", "tests"))]
-extensions = ["myst_parser", "sphinx.ext.autodoc", "reference"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon", "reference"]
 
 myst_heading_anchors = 4
 highlight_language = "text"
