@@ -17,3 +17,7 @@ def test_the_name_is_told_apart() -> None:
 def test_every_exit_code_is_documented() -> None:
     page = (ROOT / "docs" / "exit-codes.md").read_text(encoding="utf-8")
     assert [int(code) for code in re.findall(r"^\| (\d+) \| ", page, re.MULTILINE)] == list(ExitCode)
+
+
+def test_the_readme_is_short() -> None:
+    assert len(README.split()) <= 900
