@@ -22,7 +22,7 @@ from ..node.client.base.errors import (
     UnreachableError,
     UsageError,
 )
-from .escapes import escaped
+from .escapes import for_stderr
 
 __all__ = (
     "ADVICE",
@@ -108,13 +108,13 @@ ADVICE: Final = {
     errno.EISDIR: "name a file, not a folder",
     errno.EACCES: "check the owner and mode of the file, or choose another port",
     errno.EEXIST: "choose another name or remove what is there",
-    errno.EADDRINUSE: "another program listens there; choose another port",
-    errno.EADDRNOTAVAIL: "expected an address of this machine; check the address",
+    errno.EADDRINUSE: "another program is using that port; choose another one",
+    errno.EADDRNOTAVAIL: "that address does not belong to this machine; check it",
     errno.ECONNREFUSED: "nothing listens there; start the node or check the address",
     errno.ENOSPC: "free some disk space",
     errno.EDQUOT: "free some disk space, or have your quota raised",
     errno.EFBIG: "raise the limit of file sizes (ulimit -f)",
-    errno.EROFS: "choose a folder that can be written",
+    errno.EROFS: "choose a writable folder",
     errno.EMFILE: "raise the limit of open files (ulimit -n)",
 }
 """What to do about an operating system error."""
@@ -137,8 +137,8 @@ def report(error: BaseException, *, debug: bool = False) -> ExitCode:
     code = _known_code(chosen)
     if code is None:
         _say(
-            f"error: unexpected {type(chosen).__name__}: {_one_line(str(chosen))}; "
-            "this is a fault of facechain: run again with --debug and report it"
+            f"error: unexpected {type(chosen).__name__}: {_one_line(str(chosen))}; this is a bug in "
+            "facechain: run again with --debug and report it"
         )
         return ExitCode.INTERNAL
     _say(f"error: {_describe(chosen)}")
@@ -208,4 +208,4 @@ def _one_line(text: str) -> str:
 
 
 def _say(line: str) -> None:
-    click.echo(escaped(line), err=True)
+    click.echo(for_stderr(line), err=True)

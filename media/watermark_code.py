@@ -83,6 +83,6 @@ class Numbering:
             is_sound = False
         if not is_sound:
             raise DecodeError(
-                NUMBERING_FILE, expected="a seed, and a number for each picture", got="something else"
+                NUMBERING_FILE, expected="a seed, and a number for each image", got="something else"
             )
         return cls(seed=bytes.fromhex(seed), numbers=numbers)

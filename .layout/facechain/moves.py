@@ -345,6 +345,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
 """Old path of a module whose names are in several modules now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
+    "node.explorer.rendering": {"SHORT_CHARACTERS": "media.verdict.wording:SHORT_CHARACTERS"},
     "cli.client": {"NodeClient": "NodeApi"},
     "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},
     "cli.common.watermarking": {"TrustMarkReader": "media.marks.trustmark_reader:TrustMarkReader"},

@@ -38,7 +38,10 @@ def run_audit(subject: str, *, trust_network: str | None, api: str, data_dir: Da
         return ask_node(api, data_dir, by_hash)
     path = Path(subject)
     if not path.is_file():
-        raise UsageError("subject", expected="an image file or 64 hex digits", got=repr(subject))
+        raise UsageError(
+            f"{subject!r} is neither an existing file nor a hash of 64 hex digits",
+            advice="check the path or the hash",
+        )
     image = open_image(path)
 
     async def by_image(client: NodeApi) -> Audit:

@@ -54,10 +54,11 @@ class Passphrases:
 def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
     if not sys.stdin.isatty():
         raise UsageError(
-            text.lower(),
-            expected=f"a passphrase file, {variable} or a terminal",
-            got="none of them",
-            advice=f"name a file with --{variable.removeprefix('FACECHAIN_').lower().replace('_', '-')}-file",
+            f"the {text[0].lower() + text[1:]} is needed, and there is no terminal to ask for it",
+            advice=(
+                f"set {variable}, or name a file with "
+                f"--{variable.removeprefix('FACECHAIN_').lower().replace('_', '-')}-file"
+            ),
         )
     answer: str = click.prompt(text, hide_input=True, confirmation_prompt=twice, err=True)
     return _checked(answer.encode(), "passphrase")

@@ -86,7 +86,7 @@ def open_marker(
         command = shlex.split(options.sign_command or "")
     except ValueError as error:
         raise UsageError(
-            "option --sign-command", expected="words as a shell takes them", got=str(error)
+            f"--sign-command cannot be split into arguments ({error})", advice="check its quotes"
         ) from error
     with marker_files.open_marker(
         chain,
@@ -113,23 +113,22 @@ def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
     """Return the files of the certificates and of the key; no key where a command signs."""
     if options.sign_command is not None and options.certificate_key is not None:
-        raise UsageError(
-            "a key to sign marks with", expected="--certificate-key or --sign-command", got="both"
-        )
+        raise UsageError("give either --certificate-key or --sign-command, not both")
     if options.certificate is not None:
         if options.sign_command is None and options.certificate_key is None:
-            raise UsageError(
-                "a key to sign marks with", expected="--certificate-key or --sign-command", got="neither"
-            )
+            raise UsageError("--certificate needs its key", advice="pass --certificate-key or --sign-command")
         return options.certificate, options.certificate_key
     folder = data_dir.certificate
     if options.sign_command is not None or options.certificate_key is not None:
-        raise UsageError("option --certificate", expected="the certificates of the key", got="none")
+        raise UsageError(
+            "the signing key needs its certificates", advice="name their file with --certificate"
+        )
     if not (folder / CHAIN_FILE).exists():
         raise UsageError(
-            "a certificate to sign marks with",
-            expected="--certificate and its key",
-            got="none",
-            advice="for a trial, make one: facechain certificate new NAME",
+            "there is no certificate to sign marks with",
+            advice=(
+                "pass --certificate and its key, or make one for a trial with `facechain "
+                "certificate new NAME`"
+            ),
         )
     return folder / CHAIN_FILE, folder / KEY_FILE

@@ -38,7 +38,7 @@ def weights_hash(option: str, given: str) -> bytes:
     if found is not None:
         return found
     if not Path(given).is_file():
-        raise UsageError(f"option {option}", expected="a file or a SHA-256 of 64 hex digits", got=given)
+        raise UsageError(f"{option} must be an existing file or a SHA-256 of 64 hex digits, not {given!r}")
     with Path(given).open("rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
 

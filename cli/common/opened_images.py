@@ -43,6 +43,9 @@ async def fetch_images(
     """Run `save_images` for a subject from the command line: an id, a hash or an image file."""
     digest = hash_unless_file(subject)
     if digest is None and not Path(subject).is_file():
-        raise UsageError("IMAGE|BATCH", expected="64 hex digits or an image file", got=subject)
+        raise UsageError(
+            f"{subject!r} is neither an existing file nor a hash of 64 hex digits",
+            advice="check the path or the hash",
+        )
     saved = await save_images(client, digest or Path(subject), opener, folder, trusted=trusted)
     return Shown(**vars(saved))

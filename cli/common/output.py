@@ -1,4 +1,4 @@
-"""What commands print: data on stdout, as text for people or as JSON for programs; talk on stderr.
+"""What commands print: data on stdout, as text for people or as JSON for programs; messages on stderr.
 
 Names of files and certificates may hold anything, so everything printed here has its control characters written out.
 """
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..escapes import escaped, escaped_json
+from ..escapes import escaped, escaped_json, for_stderr, wrapped
 
 if TYPE_CHECKING:
     from ...media.files.finder import LeftOut
@@ -26,6 +26,11 @@ def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
         show(line)
 
 
+def emit_report(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
+    """Print `content` as JSON, or else `lines` wrapped for reading."""
+    emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line)))
+
+
 def show(line: str) -> None:
     """Print one line of data."""
     click.echo(escaped(line))
@@ -37,8 +42,8 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
 
 
 def say(line: str) -> None:
-    """Print one line of talk."""
-    click.echo(escaped(line), err=True)
+    """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts."""
+    click.echo(for_stderr(line), err=True)
 
 
 def say_left_out(left_out: "LeftOut") -> None:
@@ -48,7 +53,7 @@ def say_left_out(left_out: "LeftOut") -> None:
     if left_out.others:
         say(f"{left_out.path}: left out: {listed(left_out.others)}")
     if left_out.litter:
-        say(f"{left_out.path}: left out as hidden or made by a system: {listed(left_out.litter)}")
+        say(f"{left_out.path}: left out hidden and system files: {listed(left_out.litter)}")
 
 
 def plain(value: object) -> object:

@@ -166,8 +166,8 @@ def tell_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
             return  # its budget was spent, or its run folder is not there to ask
     seen, all_images = loaded.images_seen, loaded.images_seen + loaded.missing_images
     say(
-        f"the generator is unfinished: it has seen {seen:,} of {all_images:,} images "
-        "(facechain train --resume goes on)"
+        f"the generator is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
+        "`facechain train --resume`)"
     )
 
 

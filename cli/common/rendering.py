@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.provenance import Story
     from ...node.settings.data_dir import DataDir
 
-NOTHING: Final = "without it nothing can be rendered, and there is nothing to attest"
+NOTHING: Final = "without it the image cannot be generated again or attested"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

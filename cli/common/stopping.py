@@ -33,5 +33,5 @@ def exit_code_of(*, finished: bool, quiet: bool = False) -> ExitCode:
     if finished:
         return ExitCode.OK
     if not quiet:
-        say("interrupted; the same command with --resume goes on")
+        say("interrupted; to continue, run the same command with --resume")
     return ExitCode.INTERRUPTED

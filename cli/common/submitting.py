@@ -162,7 +162,8 @@ def _run(
     def open_author() -> LedgerKey:
         if not key:
             raise UsageError(
-                "option --key", expected="the key of a batch that a program submitted", got="none"
+                "this batch was submitted by a program, so its key is not known",
+                advice="name the key with --key",
             )
         return open_key(target.data_dir, key, target.passphrases) if isinstance(key, str) else key
 

@@ -51,7 +51,7 @@ def demo(*, sheet: Path, keep: bool) -> None:
             _finish(story, keep=keep)
     failures = story.outcome.failures()
     if failures:
-        raise CheckFailedError("the demo did not show what it must", got="; ".join(failures))
+        raise CheckFailedError("the demo failed", got="; ".join(failures))
 
 
 def _check_installed() -> None:

@@ -123,12 +123,15 @@ class Demonstration:
         """End the nodes and remove the folder, unless they are to be kept; stop the clock."""
         try:
             if keep and self._network is not None:
-                say(f"left running; stop it with: facechain testnet down --dir {self.network.record.root}")
-                say(f"faces and pictures stay in {self.root}")
+                say(
+                    "the nodes are still running; stop them with: facechain testnet down --dir "
+                    f"{self.network.record.root}"
+                )
+                say(f"the faces and the contact sheet are in {self.root}")
                 return
             if self._network is not None:
                 self.network.stop()
-                self.say("all nodes ended")
+                self.say("all nodes stopped")
             shutil.rmtree(self.root)
         finally:
             self.outcome.seconds = round(time.monotonic() - self._started, 1)
@@ -136,7 +139,7 @@ class Demonstration:
     # The steps.
 
     def _start_network(self) -> None:
-        self.say(f"1/6 starting {NODES} nodes: a producing miner and {NODES - 1} validators")
+        self.say(f"1/6 starting {NODES} nodes: one producer and {NODES - 1} validators")
         self._network = TrialNetwork.found(self.root / "network", count=NODES, mines=True)
         self.network.start_all()
         views = self.network.wait_connected()
@@ -178,7 +181,7 @@ class Demonstration:
         )
 
     def _audit(self, registered: Registered, files: dict[bytes, Path]) -> None:
-        self.say("4/6 auditing: a face by hash and by file, one with a changed pixel, one that nobody made")
+        self.say("4/6 auditing a face by its hash and by its file, an edited copy, and an unregistered image")
         _, second, third, fourth = self.network.nodes
         face = registered.records[len(registered.records) // 2].pixel_hash
         altered, unknown = self.root / "altered.png", self.root / "unknown.png"
@@ -242,7 +245,9 @@ class Demonstration:
             and restarted.node.process != before.node.process
         )
         self.outcome.height = _height(restarted)
-        self.say(f"    it caught up: all {len(views)} nodes are at height {_height(restarted)} with one tip")
+        self.say(
+            f"    it caught up: all {len(views)} nodes have the same block at height {_height(restarted)}"
+        )
 
     def _wait_for_one_tip(self, height: int) -> tuple[NodeView, ...]:
         return self.network.wait(

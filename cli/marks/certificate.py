@@ -41,7 +41,7 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
 
     folder = data_dir.certificate
     if (folder / CHAIN_FILE).exists():
-        raise FileExistsError(17, "a certificate is there already", str(folder / CHAIN_FILE))
+        raise FileExistsError(17, "a certificate already exists", str(folder / CHAIN_FILE))
     try:
         made = make_trial_chain(name, days=days)
     except ValueError as error:
@@ -50,7 +50,8 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     told = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
     emit(told, as_json=as_json, lines=facts(told.items()))
     say(
-        f"readers that do not know this root call the signer unknown: facechain read --trust {folder / ROOT_FILE}"
+        "readers report the signer as unknown unless they trust this root: facechain read --trust "
+        f"{folder / ROOT_FILE}"
     )
 
 

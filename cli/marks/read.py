@@ -10,7 +10,7 @@ import click
 
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit, say
+from ..common.output import emit_report, say
 from ..common.trust_lists import trust_lists_option
 from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
@@ -61,9 +61,12 @@ def read(
             str(image),
             expected="a mark",
             got="none",
-            advice="that says nothing of its origin, since marks are easily removed; ask the registry: facechain audit",
+            advice=(
+                "a missing mark proves nothing, because marks are easy to remove; to search the "
+                "registry, run `facechain detect`"
+            ),
         )
-    emit(found.content, as_json=as_json, lines=found.lines)
+    emit_report(found.content, as_json=as_json, lines=found.lines)
     return found.exit_code
 
 

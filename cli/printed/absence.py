@@ -38,5 +38,5 @@ def absence_lines(found: JudgedAbsence) -> list[str]:
     from ...consensus.audit.search import moment
 
     word = Result(found.result.value).value.upper().replace("-", " ")
-    as_of = f"the block is of {moment(found.time_ms)}; what came later, the proof does not know"
+    as_of = f"The proof is as of {moment(found.time_ms)}. It does not cover later registrations."
     return [f"{word}: {found.headline}", as_of, "", *verdict_lines(found.verdict)]

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from ...consensus.audit.privacy_claims import epsilon_warning
+from ...media.verdict.wording import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, Claim, Result
 from ..common.output import columns, facts
 from .audit_privacy import privacy_line
@@ -28,7 +29,7 @@ HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
     Result.ALTERED: "altered copy of a registered image",
     Result.NOT_FOUND: "not registered on this network",
-    Result.FAILED: "the evidence does not hold",
+    Result.FAILED: "the evidence is not valid",
 }
 """For an audit without a judgement."""
 
@@ -117,7 +118,7 @@ def claim_json(claim: Claim) -> dict[str, Any]:
 
 
 def story_json(story: Story) -> dict[str, Any]:
-    """Return a story."""
+    """Return the provenance of an image."""
     from ...consensus.records import NO_CLUSTER
 
     record = story.record
@@ -186,20 +187,28 @@ def _is_covered(story: Story) -> bool:
 def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
     """Return an audit for people; `trust_option` names the network that counts in the command at hand."""
     lines = [f"{audit.result.value.upper().replace('-', ' ')}: {headline(audit)}"]
+    if audit.result is Result.VERIFIED:
+        lines.append(
+            "The ledger proves who made this claim and when. It does not prove that the claim is true."
+        )
     if audit.image is not None and audit.image.note is not None:
-        lines.append(f"this file cannot be registered as it is: {audit.image.note}")
+        lines.append(f"This file cannot be registered as it is: {audit.image.note}")
     if audit.image is not None and audit.result is Result.NOT_FOUND:
-        lines.append("nothing registered there looks like it either")
+        lines.append("No visual match was found either.")
     if audit.judgement is not None:
         reasons = audit.judgement.reasons
-        lines += [reason.text for reason in reasons if reason.text not in lines[0]]
-        lines += [f"to settle it: {reason.remedy}" for reason in reasons if reason.remedy]
+        lines += [sentence(reason.text) for reason in reasons if reason.text not in lines[0]]
+        lines += [f"What to do: {reason.remedy}" for reason in reasons if reason.remedy]
     lines += _match_lines(audit)
     claim = audit.primary
     if claim is None:
         return lines
     if claim.story is not None:
-        trust = "trusted" if audit.network_trusted else f"by its own word: name it with {trust_option}"
+        trust = (
+            "trusted"
+            if audit.network_trusted
+            else f"not confirmed: give the network that you trust with {trust_option}"
+        )
         rows = (*_story_rows(claim.story, trust=trust), *_file_row(audit, claim.story), *_voucher_row(claim))
         lines += ["", *facts(rows)]
     lines += ["", *verdict_lines(claim.verdict)]
@@ -207,7 +216,10 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
     if others:
         lines += [
             "",
-            f"{len(others)} more claims of the same pixels; the oldest comes first, which proves no authorship",
+            (
+                f"Other registrations of the same pixels: {len(others)}. The oldest is listed first, "
+                "which does not prove authorship."
+            ),
         ]
         lines += columns(("AUTHOR", "BLOCK", "EVIDENCE"), [_claim_row(item) for item in others])
     return lines
@@ -216,7 +228,7 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
 def comparison_lines(comparison: Comparison | None) -> Iterator[str]:
     """Yield the outcome of the comparison with a registered image, and the regions that differ."""
     if comparison is None:
-        yield "not compared with the registered image: the node does not hold it"
+        yield "not compared with the registered image: the node does not have that file"
     elif not comparison.regions:
         yield "compared with the registered image: no region differs"
     else:
@@ -230,19 +242,29 @@ def _match_lines(audit: Audit) -> Iterator[str]:
 
     if audit.lookup is None or (match := audit.lookup.match) is None:
         return
-    yield from comparison_lines(match.comparison)
+    yield from map(sentence, comparison_lines(match.comparison))
     if match.distance is not None:
-        how = "by the node's word" if match.comparison is None else "computed from the registered pixels"
-        yield f"distance {match.distance} of {LOOK_BITS} bits ({how}); a candidate up to {match.threshold}"
+        how = "as reported by the node" if match.comparison is None else "computed from the registered pixels"
+        yield (
+            f"The perceptual hashes differ in {match.distance} of {LOOK_BITS} bits ({how}); up to "
+            f"{match.threshold} counts as a possible match."
+        )
         yield describe_false_match_chance(audit.lookup.visual.images)
-    yield "what follows is about the registered image"
+    yield "The details below describe the registered image."
 
 
 def verdict_lines(verdict: Verdict) -> list[str]:
-    """Return the layers as a table."""
+    """Return the checks as a table. Hashes are shortened, except in a failed check, where they may differ late."""
     return columns(
-        ("LAYER", "RESULT", "FOUND"),
-        [(layer.name, layer.status.value, layer.detail) for layer in verdict.layers],
+        ("CHECK", "RESULT", "DETAILS"),
+        [
+            (
+                check.name,
+                check.status.value,
+                check.detail if check == verdict.failure else short_hashes(check.detail),
+            )
+            for check in verdict.layers
+        ],
     )
 
 
@@ -273,12 +295,12 @@ def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:
 
     if claim.judged is not None:
         words = {
-            Voucher.LINKS: "administrators",
+            Voucher.LINKS: "the administrators' checkpoints",
             Voucher.HEADERS: "your own headers",
             Voucher.BLOCK: "your own node",
-            None: "nothing of yours",
+            None: "none",
         }
-        yield "vouched for", f"by {words[claim.judged.voucher]}, as of {moment(claim.judged.as_of_ms)}"
+        yield "trust anchor", f"{words[claim.judged.voucher]}, as of {moment(claim.judged.as_of_ms)}"
 
 
 def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
@@ -287,9 +309,12 @@ def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
     from ...consensus.records import NO_CLUSTER
 
     record, header = story.record, story.header
-    yield "who", f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex()
-    yield "when", f"between {moment(story.not_before_ms)} and {moment(story.not_after_ms)}"
-    yield "what", f"record {story.record_index} of {header.record_count} in batch {story.batch.hex()}"
+    yield (
+        "registered by",
+        f"{story.author_name}, key {story.author.hex()}" if story.author_name else story.author.hex(),
+    )
+    yield "registered", f"between {moment(story.not_before_ms)} and {moment(story.not_after_ms)}"
+    yield "position", f"record {story.record_index} of {header.record_count} in batch {story.batch.hex()}"
     yield "image", f"{header.width} x {header.height}, pixel hash {record.pixel_hash.hex()}"
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield "model", _stage_line(story.model, story.author)
@@ -301,13 +326,17 @@ def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
             yield name, "no record"
     yield (
         "release filter",
-        "filter: none" if story.filter is None else _stage_line(story.filter, story.author),
+        NONE if story.filter is None else _stage_line(story.filter, story.author),
     )
-    yield "block", f"{story.height} {story.block_hash.hex()}"
+    yield "block", f"{story.height} ({short(story.block_hash.hex())})"
     yield "confirmations", f"{story.confirmations}, as of block {story.tip_height}"
-    covered = f"height {story.checkpoint_height}, covers it" if _is_covered(story) else "none covers it yet"
+    covered = (
+        f"covered by the checkpoint at height {story.checkpoint_height}"
+        if _is_covered(story)
+        else "none covers it yet"
+    )
     yield "checkpoint", covered
-    yield "retracted", _retracted(story)
+    yield "withdrawn", _retracted(story)
     yield "key disputed", "no" if story.disputed_since is None else f"from height {story.disputed_since}"
     yield "reproduced", _attested(story)
     yield "network", f"{story.network_name} {story.network_id.hex()} ({trust})"
@@ -320,8 +349,8 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
     if warning := epsilon_warning(dict(fact.stage.details)):
         line += f"; WARNING: {warning}"
     if fact.author != author:
-        line += f", said by {fact.author.hex()}"
-    return "; ".join((line, *(f"RETRACTED: {reason} ({by.hex()})" for by, reason in fact.retractions)))
+        line += f", stated by {fact.author.hex()}"
+    return "; ".join((line, *(f"WITHDRAWN: {reason} ({by.hex()})" for by, reason in fact.retractions)))
 
 
 def _stage_facts(stage: Stage) -> str:

@@ -64,7 +64,7 @@ def open_audit_file(path: Path) -> Iterator[AuditFile]:
     """Open or make the file; UsageError when its name tells no format, or something else is in it."""
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
-        raise UsageError("option --out", expected="a name that ends with .csv or .jsonl", got=repr(str(path)))
+        raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")
     path.touch()
     with path.open("r+b") as file:
         yield AuditFile(path, file)

@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from ...media.verdict.wording import sentence
+from ...media.verdict.wording import sentence, short_hashes
 from ..common.output import columns
 from .audit import comparison_lines
 from .audit_rows import UNREADABLE, Row, shown, summary
@@ -31,7 +31,9 @@ def detection_lines(item: Detected) -> list[str]:
     lines = [f"{found.finding.value.upper().replace('-', ' ')}: {found.headline}", *found.notes]
     if found.match is not None and found.match.comparison is not None:
         lines += map(sentence, comparison_lines(found.match.comparison))
-    rows = [(signal.layer.label, signal.sure or "", shown(signal.text)) for signal in found.layers]
+    rows = [
+        (signal.layer.label, signal.sure or "", short_hashes(shown(signal.text))) for signal in found.layers
+    ]
     omitted = (
         ["", "Not checked:", *(f"  {shown(text)}" for text in found.not_checked)] if found.not_checked else []
     )
@@ -49,7 +51,7 @@ def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
         Row(subject=item.name, result=_result(item), exit_code=int(item.exit_code)) for item in items
     )
     counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
-    return f"{len(items)} pictures: {counts}", int(content["exit_code"])
+    return f"{len(items)} images: {counts}", int(content["exit_code"])
 
 
 def _line(item: Detected) -> str:

@@ -9,9 +9,9 @@ from ..common.output import facts
 from ..escapes import escaped
 
 STATES: Final = {
-    "trusted": "intact, by a signer that you trust",
-    "valid": "intact, by a signer that is unknown here",
-    "invalid": "DOES NOT HOLD",
+    "trusted": "valid, and the signer is on your trust list",
+    "valid": "valid, but the signer is not on your trust list",
+    "invalid": "NOT VALID",
     "elsewhere": "not in the file, and not fetched",
 }
 UNKNOWN_SIGNER: Final = "signingCredential.untrusted"
@@ -30,7 +30,7 @@ _CERTIFICATE: Final = {
 }
 _TIME_STAMP: Final = {
     "trusted": "by an authority that you trust",
-    "untrusted": "by an authority that is unknown here",
+    "untrusted": "by an authority that is not on your trust list",
     "invalid": "invalid",
     "unchecked": "its authority was not checked",
 }

@@ -63,12 +63,17 @@ class RoleAnswer(JudgedRole):
             for start, until in verdict.entry.intervals
         ]
         says = (
-            f"the key {'had' if self.held else 'had not'} the role {proof.role.label} at height {self.height}"
+            f"the key {'had' if self.held else 'did not have'} the role {proof.role.label} at height "
+            f"{self.height}"
         )
         first = f"{self.word.upper().replace('-', ' ')}: {says}"
         if not self.vouched:
-            first = f"UNVOUCHED: nothing of yours vouches for this chain; by its own word, {says}"
-        trusted = "trusted" if self.network_trusted else "by its own word: name it with --network"
+            first = f"UNVOUCHED: you have no trust anchor for this chain; according to the proof, {says}"
+        trusted = (
+            "trusted"
+            if self.network_trusted
+            else "not confirmed: give the network that you trust with --network"
+        )
         disputed = verdict.entry.suspect_since
         return [
             first,
@@ -88,7 +93,7 @@ class RoleAnswer(JudgedRole):
 
 def _chain(verdict: RoleVerdict) -> str:
     if verdict.confirmations is None:
-        return "not checked: anyone can forge a block of no chain; give --headers (facechain headers sync)"
+        return "not checked, so the block could be forged; run `facechain headers sync` and pass --headers"
     return f"on your headers, {verdict.confirmations} confirmations"
 
 

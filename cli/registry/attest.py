@@ -62,10 +62,11 @@ def attest(
     story, payload = draft_attestation(found, claim=claim, note=note)
     if not render_again(story, means, api=api, data_dir=data_dir):
         raise CheckFailedError(
-            "image rendered again",
-            expected="the registered pixels",
-            got="others",
-            advice="rounding differs between devices and versions of torch: try those of the generation stage",
+            "generating the image again did not give the registered pixels",
+            advice=(
+                "rounding differs between devices and versions of torch, so try those that its "
+                "generation stage names"
+            ),
         )
     say_and_report(
         "attestation",

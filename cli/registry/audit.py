@@ -9,7 +9,7 @@ import click
 
 from ..common.auditing import images_of_batch, run_audit
 from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
-from ..common.output import emit
+from ..common.output import emit_report
 from ..common.rendering import render_again, rendering_options
 from ..common.saved_proof import write_proof
 from ..common.trusted_network import trusted_network
@@ -28,7 +28,7 @@ __all__ = ("audit", "run_audit", "trusted_network", "verify")
 _RENDERED: Final = {
     True: "exactly the registered pixels",
     False: "other pixels",
-    None: "nothing, no registration holds",
+    None: "nothing, because there is no valid registration",
 }
 
 
@@ -103,14 +103,16 @@ def audit(
     if out is not None or is_many(subjects):
         if proof is not None or regenerate:
             option = "--regenerate" if regenerate else "--proof"
-            raise UsageError(f"option {option}", expected="one image", got="many")
+            raise UsageError(f"{option} works with only one image, and several were given")
         return audit_many(
             subjects, out=out, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
         )
     found = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
     if not found.claims and (images := images_of_batch(found, api=api, data_dir=data_dir)):
         if proof is not None or regenerate:
-            raise UsageError("subject", expected="one image", got=f"a batch of {len(images)}")
+            raise UsageError(
+                f"--proof and --regenerate work with only one image, and this is a batch of {len(images)}"
+            )
         return audit_many(
             images, out=None, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
         )
@@ -122,6 +124,6 @@ def audit(
     if regenerate:
         is_same = None if story is None else render_again(story, means, api=api, data_dir=data_dir)
         content["regenerated"] = is_same
-        lines.insert(1, f"rendered again: {_RENDERED[is_same]}")
-    emit(content, as_json=as_json, lines=lines)
+        lines.insert(1, f"Generated again: {_RENDERED[is_same]}")
+    emit_report(content, as_json=as_json, lines=lines)
     return found.result.exit_code or (ExitCode.FAILED if is_same is False else ExitCode.OK)

@@ -9,7 +9,7 @@ import click
 
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
-from ..common.output import emit, say, say_left_out, show
+from ..common.output import emit_report, say, say_left_out, show
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermarking import trustmark_models_option
@@ -77,7 +77,7 @@ def detect(
             if not is_one:
                 show(detection_row(item, as_json=as_json))
     if is_one:
-        emit(detection_json(found[0]), as_json=as_json, lines=detection_lines(found[0]))
+        emit_report(detection_json(found[0]), as_json=as_json, lines=detection_lines(found[0]))
         return found[0].exit_code
     line, exit_code = detection_summary(found)
     say(line)

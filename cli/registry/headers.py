@@ -67,7 +67,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
     content = chain_json(chain)
     emit(content, as_json=as_json, lines=facts(content.items()))
     if trusted is None:
-        say(f"network {content['network']} by the node's own word: name it with --network")
+        say(f"network {content['network']}, as reported by the node; confirm it with --network")
 
 
 def chain_json(chain: HeaderChain) -> dict[str, Any]:

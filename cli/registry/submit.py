@@ -130,13 +130,11 @@ def submit(
     The node requires its API token, which is read from FACECHAIN_API_TOKEN or from the data directory.
     """
     if resume == (batch is not None):
-        raise UsageError("submit", expected="--batch PATH or --resume", got="both" if resume else "neither")
+        raise UsageError(f"give either --batch PATH or --resume{', not both' if resume else ''}")
     if resume and dry_run:
         raise UsageError(
-            "option --dry-run",
-            expected="--batch PATH",
-            got="--resume",
-            advice="facechain outbox list shows what is kept",
+            "--dry-run cannot be used with --resume",
+            advice="to see what would be sent, run `facechain outbox list`",
         )
     if resume and model is not None:
         raise UsageError(
@@ -152,7 +150,7 @@ def submit(
         _describe(target, folder, model, **choices, as_json=as_json)
         return
     if key is None:
-        raise UsageError("option --key", expected="the name of a ledger key", got="none")
+        raise UsageError("a key is needed to sign the batch", advice="name it with --key")
     submit_batch_folder(
         batch,
         key=key,

@@ -48,10 +48,7 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
     content = _find(data_dir, batch).receipt()
     if content is None:
         raise NotFoundError(
-            f"batch {batch}",
-            expected="a receipt",
-            got="none yet",
-            advice="facechain submit --resume sends it",
+            f"batch {batch} has no receipt yet", advice="to send it, run `facechain submit --resume`"
         )
     told = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
     emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
@@ -89,9 +86,7 @@ def _find(data_dir: DataDir, batch: str) -> Group:
     found = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
     if len(found) != 1:
         raise NotFoundError(
-            f"batch {batch}",
-            expected="the beginning of one ID of the outbox",
-            got=f"that of {len(found)}",
-            advice="facechain outbox list shows them",
+            f"{batch} matches {len(found)} batches in the outbox, and must match exactly one",
+            advice="to see their IDs, run `facechain outbox list`",
         )
     return found[0]

@@ -10,7 +10,7 @@ import click
 from ...node.client.auditing.audit import Audit, Result
 from ...node.client.auditing.trust_store import trust_store
 from ..common.options import LongNameOption, data_dir_option, examples, json_option
-from ..common.output import emit
+from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
 from ..printed.absence import absence_json, absence_lines
@@ -83,10 +83,12 @@ def verify(
         answer = RoleAnswer.of(
             verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=keeper)
         )
-        emit(answer.json(), as_json=as_json, lines=answer.lines())
+        emit_report(answer.json(), as_json=as_json, lines=answer.lines())
         return answer.exit_code
     if height is not None:
-        raise UsageError("option --height", expected="a role proof", got="the proof of an image")
+        raise UsageError(
+            "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
+        )
     named = None if trusted is None else trusted.hex()
     found = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
     if isinstance(found, Audit):
@@ -95,5 +97,5 @@ def verify(
         lines = audit_lines(found, trust_option="--network")
     else:
         content, lines = {**absence_json(found), "network_trusted": trusted is not None}, absence_lines(found)
-    emit(content, as_json=as_json, lines=lines)
+    emit_report(content, as_json=as_json, lines=lines)
     return Result(found.result.value).exit_code

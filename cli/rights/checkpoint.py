@@ -131,7 +131,9 @@ def witness(
     at any moment, and it never signs for two different chains. With --json it prints a line for each step.
     """
     if every & (every - 1):
-        raise UsageError("option --every", expected="a power of two, so that different ones meet", got=every)
+        raise UsageError(
+            f"--every must be a power of two, not {every}, so that all witnesses sign the same blocks"
+        )
 
     def tell(report: Report) -> None:
         if as_json:
@@ -182,7 +184,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     if found is not None or rows:
         emit(content, as_json=as_json, lines=lines)
     if found is None:
-        raise NotFoundError("checkpoint", expected="one with enough approvals", got="none yet")
+        raise NotFoundError("no checkpoint has enough approvals yet")
 
 
 def _row(board: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:

@@ -11,6 +11,7 @@ from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info, open_
 from ..common.options import data_dir_option, examples, json_option, passphrase_file_option, signing_options
 from ..common.output import columns, emit, facts, say
 from ..common.statements import say_and_report
+from ..errors import RefusedError
 
 if TYPE_CHECKING:
     from ...node.keys.keystore import KeyInfo
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 NAME_ARGUMENT = click.argument("name")
 """The name of a key in the data directory."""
 
-UNPROTECTED = "warning: key {name} has no passphrase: whoever reads {path} can sign with it"
+UNPROTECTED = "warning: key {name} has no passphrase: anyone who can read {path} can sign with it"
 
 
 @click.group()
@@ -131,12 +132,10 @@ def export(
 
     The copy keeps the key's passphrase unless a new one is asked for. A key without one gets a new one.
     """
-    from ...node.keys.keystore import KeyRefused, Keystore, inspect_key_file, write_key_file
+    from ...node.keys.keystore import Keystore, inspect_key_file, write_key_file
 
     if out.exists():
-        raise KeyRefused(
-            str(out), expected="a name that is free", got="an existing file", advice="choose another name"
-        )
+        raise RefusedError(f"{out} already exists", advice="choose another name")
     keystore = Keystore(data_dir.keys)
     if keystore.info(name).encrypted and not new_passphrase and new_passphrase_file is None:
         keystore.export(name, out)

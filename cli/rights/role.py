@@ -91,19 +91,16 @@ def propose(
     from ...consensus.kinds import Kind
 
     if grant == revoke:
-        raise UsageError(
-            "proposal", expected="--grant or --revoke", got="both" if grant else "neither of them"
-        )
+        raise UsageError(f"give either --grant or --revoke{', not both' if grant else ''}")
     if grant and role_name == "viewer" and encryption_key is None:
         raise UsageError(
-            "--grant viewer",
-            expected="--encryption-key HEX, the public key that `facechain view key` prints",
-            got="none",
+            "--grant viewer needs the viewer's public key",
+            advice="pass --encryption-key HEX, which the viewer gets from `facechain view key`",
         )
     about = public_key(data_dir, subject)
     if name is not None:
         if revoke:
-            raise UsageError("option --name", expected="--grant", got="--revoke")
+            raise UsageError("--name can be used only with --grant, not with --revoke")
         note = note_with_name(name, note, role=role_name, subject=about, api=api, data_dir=data_dir)
     payload = _proposal(
         GRANT if grant else REVOKE,
@@ -265,7 +262,7 @@ def prove(
     tip = file.proof.anchor.height
     if height is not None and height > tip + 1:
         raise UsageError(
-            "option --height", expected=f"at most {tip + 1}, the block after the tip at {tip}", got=height
+            f"--height {height} is too high: the newest block is {tip}, so the limit is {tip + 1}"
         )
     answer = judge(file, height=height, trusted=trusted, headers=headers, must_vouch=True)
     out.write_bytes(file.encode())

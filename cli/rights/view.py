@@ -39,7 +39,10 @@ OUT = click.option(
 )
 
 
-UNPROTECTED = "warning: the viewer's key has no passphrase: whoever reads {path} can open what it is granted"
+UNPROTECTED = (
+    "warning: the viewer's key has no passphrase: anyone who can read {path} can open the images "
+    "granted to it"
+)
 
 
 @click.group()

@@ -62,10 +62,13 @@ def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = Non
     voucher = None if failure is not None else voucher_of(file, own, headers)
     until = f"up to block {anchor.height}"
     if failure is not None:
-        result, headline = Result.FAILED, f"the proof does not hold: layer {failure.name}: {failure.detail}"
+        result, headline = (
+            Result.FAILED,
+            f"the proof is not valid: the {failure.name} check failed: {failure.detail}",
+        )
     elif voucher is None:
         result = Result.UNVOUCHED
-        headline = f"not registered {until} of a chain that nothing of yours vouches for"
+        headline = f"not registered {until}, but you have no trust anchor for this chain"
     else:
         result, headline = Result.NOT_FOUND, f"proven: these pixels are not registered {until}"
         if links_vouch(file, own):
@@ -107,7 +110,7 @@ class _Walk:
         check_sealed(self.anchor, self.genesis.network_id)
         check_producer(self.file.sub_roots, self.anchor, self.file.anchor_role)
         sealer = self.anchor.header.producer.hex()
-        return Status.PASSED, f"block {self.anchor.height} {self.anchor.hash.hex()}, sealed by {sealer}"
+        return Status.PASSED, f"block {self.anchor.height} {self.anchor.hash.hex()}, mined by {sealer}"
 
     def check_work(self) -> Row:
         check_bits(self.anchor.header, self.genesis.params)
@@ -129,7 +132,10 @@ class _Walk:
         check_linked(genesis, links, anchor, self.own.seen)
         if self.own.headers is not None:
             confirm(self.own.headers, genesis, anchor)
-        return Status.PASSED, f"network {genesis.network_id.hex()}, links from the genesis: {len(links)}"
+        return (
+            Status.PASSED,
+            f"network {genesis.network_id.hex()}, checkpoints from the genesis: {len(links)}",
+        )
 
     def check_index(self) -> Row:
         """Below version 2 a state commits to no records, so that an empty index says nothing."""

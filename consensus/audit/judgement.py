@@ -36,7 +36,7 @@ __all__ = [
     "not_found",
 ]
 
-UNVOUCHED_TEXT: Final = "nothing of yours vouches for this chain"
+UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
 
 
 class Voucher(StrEnum):
@@ -239,7 +239,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
     )
     seen = own.seen
     if verdict.failure is not None:
-        text = f"layer {verdict.failure.name}: {verdict.failure.detail}"
+        text = f"the {verdict.failure.name} check failed: {verdict.failure.detail}"
         return JudgedClaim(
             result=Result.FAILED,
             verdict=verdict,
@@ -298,18 +298,19 @@ def newest_link(evidence: Anchored, own: Own) -> SeenLink:
 
 def _unvouched(evidence: Evidence, own: Own) -> Reason:
     """Say what is missing, and how to get it."""
-    why = "no administrators vouch for the tip of the proof, and there are no headers of yours to compare it with"
-    remedy = "ask a node for a newer proof, or bring headers of your own"
+    why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
+    remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
     if evidence.links and own.network_id is not None and own.seen is not None:
         why = (
-            f"the proof lacks the votes of the administrators that you remember from block {own.seen.height}"
+            "the proof lacks the votes of the administrators that your trust store has from block "
+            f"{own.seen.height}"
         )
     elif own.headers is not None:
         why = f"your headers end at block {own.headers.tip.height}, the proof's tip is block {evidence.anchor.height}"
-        remedy = "bring your headers up to date"
+        remedy = "update your headers with `facechain headers sync`"
     elif own.network_id is None:
-        why = "you named no network"
-        remedy = "name the network that counts, by its genesis file or its id"
+        why = "you did not say which network you trust"
+        remedy = "give the genesis file or the id of the network that you trust"
     return Reason(cause=Cause.UNVOUCHED, severity=Severity.CAUTION, text=why, remedy=remedy)
 
 
@@ -323,10 +324,10 @@ def _counting(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
 
 def _headline(primary: JudgedClaim, reasons: Sequence[Reason]) -> str:
     if primary.story is None:
-        return f"the evidence does not hold: {reasons[0].text}"
+        return f"the evidence is not valid: {reasons[0].text}"
     if primary.result is Result.UNVOUCHED:
         against = objections(reasons)
-        return UNVOUCHED_TEXT + (f"; by its own word, {against}" if against else "")
+        return UNVOUCHED_TEXT + (f"; according to the proof, {against}" if against else "")
     is_reproduced = bool(primary.story.attestations)
     return registered(
         primary.result,

@@ -54,7 +54,7 @@ class KeptHeaders:
         headers = tuple(Header.decode(part) for part in parts)
         for parent, child in itertools.pairwise(headers):
             if child.previous != parent.hash or not meets_target(child.hash, child.bits):
-                raise DecodeError("kept headers", expected="headers that hang together", got=child.height)
+                raise DecodeError("kept headers", expected="headers that form a chain", got=child.height)
         if not headers:
             raise DecodeError("kept headers", expected="at least one", got="none")
         return cls(

@@ -184,7 +184,7 @@ def registered(
     if result is not Result.VERIFIED:
         return f"registered as {claimed_as(has_replaced_faces=has_replaced_faces)}, but {against}"
     reproduced = " and reproduced by an attesting auditor" if is_reproduced else ""
-    recoded = "; same pixels, file re-coded" if is_recoded else ""
+    recoded = "; same pixels, but the file was re-encoded" if is_recoded else ""
     claim = REPLACED_FACES if has_replaced_faces else "claimed synthetic"
     what = f"{claim}{reproduced}: registered, verified{recoded}"
     return f"{what}; {against}" if against else what

@@ -138,7 +138,7 @@ def walk_layers(walk: _Subject, checks: Sequence[tuple[str, Callable[[_Subject],
     failed = False
     for name, check in checks:
         if failed:
-            layers.append(Layer(name=name, status=Status.SKIPPED, detail="a layer before it failed"))
+            layers.append(Layer(name=name, status=Status.SKIPPED, detail="an earlier check failed"))
             continue
         try:
             status, detail = check(walk)
@@ -272,7 +272,7 @@ class _Walk:
             if child.previous != parent.hash or child.height != parent.height + 1:
                 raise ProofError("ancestors", expected=child.previous.hex(), got=parent.hash.hex())
         sealer = self.block.header.producer.hex()
-        return Status.PASSED, f"block {height} {self.block.hash.hex()}, sealed by {sealer}"
+        return Status.PASSED, f"block {height} {self.block.hash.hex()}, mined by {sealer}"
 
     def check_work(self) -> Row:
         """Each header that is here was paid for; the target itself needs the whole chain to judge."""
@@ -305,7 +305,7 @@ class _Walk:
         named = "no trusted network given" if self.trusted is None else "the trusted network"
         vouched = "no checkpoint" if checkpoint is None else f"checkpoint at height {checkpoint[0]}"
         if self.evidence.links:
-            vouched = f"administrators vouch for it, links from the genesis: {len(self.evidence.links)}"
+            vouched = f"signed by administrators, checkpoints from the genesis: {len(self.evidence.links)}"
         tip = f"confirmations {above}, tip {anchor.height} {anchor.hash.hex()}, {vouched}"
         if self.headers is not None:
             tip += f", {confirm(self.headers, genesis, anchor)} confirmations of the tip on the given headers"
@@ -396,7 +396,9 @@ class _Walk:
                 or payload.record not in {None, self.evidence.record.index}
             ):
                 raise ProofError(
-                    "later statement", expected="a retraction of what is told here", got="another"
+                    "later statement",
+                    expected="a withdrawal of this image, its batch or one of its stages",
+                    got="another",
                 )
             check_signed(statement, self.genesis.network_id)
             if statement.author not in {authors[payload.target], *links[-1].administrators_after}:

@@ -51,8 +51,8 @@ class Search:
     def where(self) -> str:
         """Return network, height, time and who was asked."""
         return (
-            f"network {self.network_name} ({self.network_id.hex()[:NAMED_DIGITS]}…), up to block {self.height} "
-            f"of {moment(self.time_ms)}, as {self.asked} says"
+            f"network {self.network_name} ({self.network_id.hex()[:NAMED_DIGITS]}…), up to block "
+            f"{self.height} of {moment(self.time_ms)}, according to {self.asked}"
         )
 
     def facts(self) -> dict[str, object]:
@@ -77,15 +77,15 @@ class Search:
         if self.unproven:
             yield f"the node names a registration but cannot prove it: {self.unproven}", OTHER_NODE
         if self.syncing:
-            yield "the node that was asked is still fetching blocks", "ask again when it has them all"
+            yield "the node that was asked is still fetching blocks", "try again when it has caught up"
         if not self.peers and not self.is_sole_producer:
             yield "the node that was asked has no peers, so it may have missed blocks", OTHER_NODE
         if self.clock_trouble:
             yield f"the node that was asked has a wrong clock: {self.clock_trouble}", OTHER_NODE
         elif self.now_ms - self.time_ms > STALE_MS:
-            yield f"the newest block of the node that was asked is of {moment(self.time_ms)}", OTHER_NODE
+            yield f"the newest block of the node that was asked dates from {moment(self.time_ms)}", OTHER_NODE
         if self.pruned_below > 1:
-            text = f"the node that was asked dropped the records below block {self.pruned_below}"
+            text = f"the node that was asked has pruned the records below block {self.pruned_below}"
             yield text, "ask a node that keeps all records"
 
 

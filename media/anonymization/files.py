@@ -118,7 +118,7 @@ def check_empty(folder: Path) -> None:
     """Refuse a folder that has files: originals among the results would be published with them."""
     if folder.exists() and not all(is_litter(item.name) for item in folder.iterdir()):
         raise TargetExistsError(
-            f"{folder} holds other files, which must not be mixed with the results",
+            f"{folder} contains other files, which must not be mixed with the results",
             hint="choose a new or empty folder for --out",
         )
 
@@ -160,7 +160,7 @@ def _earlier_entries(folder: Path, method: Method) -> dict[str, Entry]:
     record = Record.decode(read_path(str(file), RECORD_BYTES_MAX), str(file))
     if record.method != method:
         raise TargetExistsError(
-            f"{folder} holds results that were made with other options or another model",
+            f"{folder} contains results that were made with other options or another model",
             hint="choose another --out",
         )
     return {name: entry for name, entry in record.images.items() if os.path.lexists(folder / name)}
@@ -169,7 +169,7 @@ def _earlier_entries(folder: Path, method: Method) -> dict[str, Entry]:
 def _check_free(folder: Path, name: str) -> None:
     if os.path.lexists(folder / name) or name.partition("/")[0] in {RECORD_FILE, SHEET_FILE}:
         raise TargetExistsError(
-            f"{folder / name} is taken, and no file is replaced",
+            f"{folder / name} already exists and will not be replaced",
             hint="rename the image, or choose another --out",
         )
 

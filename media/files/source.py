@@ -119,7 +119,7 @@ class FolderSource:
 
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
-            return self._error(self.describe(name), expected="a plain file", got="a link that leads to none")
+            return self._error(self.describe(name), expected="a plain file", got="a broken symbolic link")
         return _link(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
@@ -201,12 +201,12 @@ class ZipSource:
         if _LEADS_OUT.search(name):
             problem = "a path that leads out of the archive"
         elif name in self._members:
-            problem = "a name that is there twice"
+            problem = "a duplicate name"
         elif member.flag_bits & _ENCRYPTED:
             problem = "an encrypted member"
         elif member.compress_size > self._size_bytes:
             # Reading reserves what the member claims.
-            problem = "a size that the archive has not"
+            problem = "a size larger than the archive"
         elif member.compress_type not in METHODS:
             problem = "one packed by another method than deflate"
             advice = "unpack the archive and name the folder"

@@ -115,17 +115,13 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
         key = serialization.load_pem_private_key(pem, None)
     except TypeError:
         raise CertificateError(
-            source,
-            expected="a key without a passphrase",
-            got="an encrypted one",
-            hint="sign by a command that opens it (--sign-command)",
+            f"{source} is protected by a passphrase",
+            hint="use --sign-command with a program that can decrypt it",
         ) from None
     except ValueError as error:
         raise CertificateError(source, expected="a private key in PEM", got=str(error)) from error
     if _spki(key.public_key()) != _spki(certificates.own.public_key()):
-        raise CertificateError(
-            source, expected=f"the key of {certificates.name}'s certificate", got="another one"
-        )
+        raise CertificateError(f"{source} is not the key of {certificates.name}'s certificate")
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -129,7 +129,7 @@ class _Output:
         if notes is None and not self._is_copy(target, data):
             other = self._sources.get(target)
             raise TargetExistsError(
-                f"{target} exists and is not this mark of this image"
+                f"{target} already exists and is not the marked copy of this image"
                 if other is None
                 else f"{target} is already the copy of {other}",
                 hint="choose another --out" if other is None else "rename one, or mark it with another --out",

@@ -35,7 +35,7 @@ from .watermarking import OWN, Watermarks
 MARKABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF)
 SIGNING_ATTEMPTS: Final = 3
 MANIFESTS_REMOVED: Final = (
-    "Its earlier C2PA manifests were removed, because they may hold a prompt or workflow."
+    "Its earlier C2PA manifests were removed, because they may contain a prompt or workflow."
 )
 
 
@@ -256,7 +256,7 @@ def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
         )
     if found is None or found not in (*MARKABLE, GIF):
         raise MarkError(
-            "a file that cannot be marked",
+            "the file cannot be marked",
             expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
             got=describe_bytes(data) if found is None else found.name,
         )

@@ -112,10 +112,14 @@ def _image_of_array(given: object) -> Image.Image:
     if samples.dtype.kind == "f":
         low, high = float(samples.min()), float(samples.max())
         if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
-            raise MarkError("the array has another scale", expected="0 to 1", got=f"{low:g} to {high:g}")
+            raise MarkError(
+                "the array's values are out of range", expected="0 to 1", got=f"{low:g} to {high:g}"
+            )
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
-        raise MarkError("the array has another type", expected="uint8 or floats", got=str(samples.dtype))
+        raise MarkError(
+            "the array's type is not supported", expected="uint8 or floats", got=str(samples.dtype)
+        )
     return Image.fromarray(samples)
 
 

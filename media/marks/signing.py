@@ -123,14 +123,14 @@ class CommandKey:
         if done.returncode:
             words = done.stderr.decode(errors="replace").strip()
             raise SigningError(
-                f"the signing command {name} ended with {done.returncode}", got=words or "no word"
+                f"the signing command {name} failed with exit code {done.returncode}", got=words or "no word"
             )
         signature = stored_form(done.stdout, data, self._certificates)
         if signature is None:
             raise CertificateError(
                 f"the signing command {name}",
                 expected=f"a signature by the key of {self._certificates.name}'s certificate",
-                got=f"{len(done.stdout)} bytes that are none",
+                got=f"{len(done.stdout)} bytes that are not such a signature",
             )
         return signature
 

@@ -50,7 +50,7 @@ class TrustMarks:
         """Refuse pictures that are too small."""
         if min(width, height) < LEAST_SIDE:
             raise MarkError(
-                "a picture that cannot carry a TrustMark",
+                "the image cannot carry a TrustMark",
                 expected=f"at least {LEAST_SIDE} pixels a side",
                 got=f"{width} x {height}",
                 hint="mark it without a watermark",
@@ -62,10 +62,11 @@ class TrustMarks:
         earlier = self.read(pixels)
         if earlier is not None:
             raise MarkError(
-                "a picture that has a TrustMark",
-                expected="none, since two spoil each other",
-                got=earlier.hex(),
-                hint="mark it without another one",
+                (
+                    f"the image already has a TrustMark ({earlier.hex()}), and a second one would make "
+                    "both unreadable"
+                ),
+                hint="mark it without a watermark",
             )
         picture = _picture_of(pixels)
         for strength in STRENGTHS:
@@ -76,10 +77,7 @@ class TrustMarks:
             if self.read(marked) == code:
                 return marked
         raise MarkError(
-            "a picture that cannot carry a TrustMark",
-            expected="one in which it can be read",
-            got="one in which it is lost",
-            hint="mark it without a watermark",
+            "a TrustMark could not be read back from this image", hint="mark it without a watermark"
         )
 
     def read(self, pixels: Pixels) -> bytes | None:
@@ -150,7 +148,7 @@ def _check_published(folder: Path, sums: Mapping[str, str]) -> None:
 def _models_error(folder: Path, got: str) -> MarkError:
     fetch = f"from trustmark import TrustMark; TrustMark(model_type='{VARIANT}', loadRemover=False)"
     return MarkError(
-        "Adobe's models for TrustMarks are not at hand, and nothing is downloaded unasked",
+        "Adobe's TrustMark models were not found, and facechain does not download them automatically",
         expected=f"{', '.join(MODELS)} in {folder}",
         got=got,
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "

@@ -37,7 +37,7 @@ class TrustMarkReader:
             try:
                 self._opened = open_trustmarks(self._models)
             except (MarkError, MissingPackageError) as error:
-                self._warn(f"TrustMarks are left out: {error.diagnostics()}")
+                self._warn(f"TrustMarks are not checked: {error.diagnostics()}")
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:

@@ -123,9 +123,7 @@ def check_readable(grey: Image.Image, code: bytes) -> None:
     found = read_upright(level(working_copy(grey))[0])
     if found is None or found.code != code:
         raise MarkError(
-            "a picture that cannot carry a watermark",
-            expected="one in which a watermark can be read",
-            got="a texture, or edges, in which it is lost",
+            "a watermark could not be read back from this image, because of its texture or edges",
             hint="mark it without a watermark",
         )
 
@@ -134,7 +132,7 @@ def check_size(width: int, height: int) -> None:
     """Refuse pictures that are too small, or too long, for a watermark (MarkError)."""
     if min(width, height) < LEAST_SIDE or max(width, height) > MOST_STRETCHED * min(width, height):
         raise MarkError(
-            "a picture that cannot carry a watermark",
+            "the image cannot carry a watermark",
             expected=f"at least {LEAST_SIDE} pixels a side, and at most {MOST_STRETCHED} times as long as wide",
             got=f"{width} x {height}",
             hint="mark it without a watermark",
@@ -181,10 +179,11 @@ class _Canvas:
         earlier = read_upright(detail)
         if earlier is not None:
             raise MarkError(
-                "a picture that has a watermark",
-                expected="none, since two spoil each other",
-                got=earlier.code.hex(),
-                hint="mark it without another one",
+                (
+                    f"the image already has a watermark ({earlier.code.hex()}), and a second one would "
+                    "make both unreadable"
+                ),
+                hint="mark it without a watermark",
             )
         tile = SMALL_TILE if grey.width * grey.height < SMALL_SIDE**2 else TILE
         views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])

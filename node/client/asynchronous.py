@@ -113,7 +113,7 @@ class AsyncNodeClient:
     def api(self) -> NodeApi:
         """Every route of the node's API, a method each."""
         if self._api is None:
-            raise RuntimeError("client: expected use as a context manager, got a request before it")
+            raise RuntimeError("the client is not open; use it in an `async with` block")
         return self._api
 
     async def status(self) -> NodeStatus:
@@ -329,10 +329,7 @@ class AsyncNodeClient:
         for part in receipt.parts:
             if part.id is None:
                 raise CheckFailedError(
-                    part.label,
-                    expected="a part that a node has",
-                    got=part.level,
-                    advice="submit the images again",
+                    f"{part.label} is {part.level}, so no node has it", advice="submit the images again"
                 )
             found = await self.api.wait(
                 part.id, confirmations=confirmations, timeout_seconds=deadline - clock()

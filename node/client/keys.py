@@ -37,7 +37,7 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
     try:
         return _opened(lambda ask: view_keys.read_view_key(path, ask), passphrase)
     except FileNotFoundError as error:
-        raise NotFoundError(str(path), expected="the file of a view key", got="no such file") from error
+        raise NotFoundError(f"the view key {path} does not exist", advice="check the path") from error
 
 
 def _opened(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:

@@ -79,9 +79,7 @@ class NodeClient:
     def _run(self, work: Coroutine[Any, Any, Found]) -> Found:
         if self._thread is None:
             work.close()
-            raise RuntimeError(
-                "client: expected `with NodeClient(…) as node` or `open()`, got a request before it"
-            )
+            raise RuntimeError("the client is not open; use `with NodeClient(…) as node`, or call `open()`")
         return self._thread.run(work)
 
     def ask(self, question: Callable[[NodeApi], Awaitable[Found]]) -> Found:

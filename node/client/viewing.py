@@ -83,10 +83,10 @@ class SavedImages:
             raise CheckFailedError(f"image {number}: {fault}", advice="ask another node with --api")
         if self.missing:
             raise NotFoundError(
-                f"batch {self.batch.hex()}",
-                expected="all images",
-                got=f"{len(self.missing)} that this node has not",
-                advice="ask another node with --api, or the author to submit the batch again with --encrypt",
+                f"the node lacks {len(self.missing)} of the images of batch {self.batch.hex()}",
+                advice=(
+                    "try another node with --api, or ask the author to submit the batch again with --encrypt"
+                ),
             )
 
 
@@ -120,13 +120,14 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
     statement, payload = checked_statement(await client.statement_bytes(grant_id), grant_id, network_id)
     if not isinstance(payload, ViewGrant):
         raise UsageError(
-            "GRANT", expected="the id of a view grant", got=f"that of kind {statement.kind.label}"
+            f"GRANT must be the id of a view grant, but this statement is of kind {statement.kind.label}"
         )
     if payload.has_ended(height):
         raise RefusedError(
-            f"grant {grant_id.hex()}",
-            expected=f"one that holds at block {height}",
-            got=f"one that ended with block {payload.until_height}",
+            (
+                f"grant {grant_id.hex()} ended with block {payload.until_height}, so it is not valid at "
+                f"block {height}"
+            ),
             advice="ask the author of the batch for another grant",
         )
     return payload
@@ -174,10 +175,8 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
     if ended is not None:
         raise ended
     raise NotFoundError(
-        f"batch {batch.hex()}",
-        expected="a grant that this view key opens",
-        got="none",
-        advice="ask the author of the batch for `facechain view grant`",
+        f"this view key has no grant for batch {batch.hex()}",
+        advice="ask the author of the batch to run `facechain view grant`",
     )
 
 
@@ -247,10 +246,10 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
             raise CheckFailedError(f"batch {batch_id.hex()}: {first.fault}")
         if first.data is None:
             raise NotFoundError(
-                f"batch {batch_id.hex()}",
-                expected="encrypted images at this node",
-                got="none",
-                advice="submit it with --encrypt, or name the key that you encrypted it with (--content-key)",
+                f"the node has no encrypted images of batch {batch_id.hex()}",
+                advice=(
+                    "submit it with --encrypt, or name the key that you encrypted it with (--content-key)"
+                ),
             )
     return key
 
@@ -291,7 +290,7 @@ async def _find(client: NodeApi, subject: Path | bytes, network_id: bytes) -> tu
                 batch = await find_batch(client, found.batch, network_id)
                 if found.record < len(batch.payload.records):
                     return batch, range(found.record, found.record + 1)
-    raise NotFoundError(digest.hex(), expected="a private batch, or an image of one", got="none")
+    raise NotFoundError(f"{digest.hex()} is neither a private batch nor an image of one")
 
 
 async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, network_id: bytes) -> bytes:
@@ -314,7 +313,7 @@ def _write(folder: Path, image: OpenedImage, data: bytes) -> str:
     except FileExistsError:
         if path.read_bytes() != data:
             raise UsageError(
-                str(path), expected="a name that is free", got="another file", advice="choose another folder"
+                f"{path} already exists and has other content", advice="choose another folder"
             ) from None
     return path.name
 
@@ -337,7 +336,9 @@ async def draft_grant(
 
     encryption_key = await client.encryption_key(viewer)
     if encryption_key is None:
-        raise NotFoundError(f"viewer {viewer.hex()}", expected="a key with role viewer", got="one without it")
+        raise NotFoundError(
+            f"key {viewer.hex()} does not have the role viewer", advice="ask the administrators to grant it"
+        )
     network_id = trusted or (await client.status()).network_id
     secret = key if isinstance(key, bytes) else await authors_key(client, batch, key, network_id)
     about = view_keys.Grant(network_id=network_id, batch=batch, viewer=viewer)

@@ -58,7 +58,7 @@ async def uploaded_files(request: web.Request) -> dict[str, bytes]:
         raise late_body(seconds) from None
     except web.HTTPRequestEntityTooLarge:
         raise ApiProblem(
-            413, "oversized", f"expected a form of at most {MAX_HTTP_BODY_BYTES} bytes, got more"
+            413, "oversized", f"the upload is larger than the limit of {MAX_HTTP_BODY_BYTES} bytes"
         ) from None
     except ValueError as error:
         raise bad_request("form", expected="multipart/form-data", got=str(error)) from error

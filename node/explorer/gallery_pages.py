@@ -72,7 +72,7 @@ async def clusters(request: web.Request) -> web.Response:
         opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
         if place is None or opened is None or entry is None or entry.kind is not Kind.IMAGE_BATCH:
             raise not_found(
-                STATEMENT_NOT_FOUND, f"no batch {batch.hex()} whose records this node has", got=batch.hex()
+                STATEMENT_NOT_FOUND, f"this node has no records of batch {batch.hex()}", got=batch.hex()
             )
         shown = Gallery(snapshot, context.objects)
         if cluster is None:

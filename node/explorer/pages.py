@@ -236,7 +236,7 @@ async def static(request: web.Request) -> web.Response:
     """One static file; its address carries the version of its content."""
     found = static_files().get(request.match_info["name"])
     if found is None:
-        raise not_found("no-such-path", f"{request.path} is no file of the explorer", got=request.path)
+        raise not_found("no-such-path", f"the explorer has no file {request.path}", got=request.path)
     media_type, data = found
     return web.Response(
         body=data, content_type=media_type, charset="utf-8", headers={"Cache-Control": STATIC_CACHE}

@@ -6,7 +6,6 @@ Owns the Jinja environment: everything is escaped, and a name that a page forgot
 from __future__ import annotations
 
 import hashlib
-import re
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import cache
@@ -17,25 +16,14 @@ from typing import Any, Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined, select_autoescape
 
 from ...media.marks.model import VERSION_DETAIL, model_label
-from ...media.verdict.wording import on_date, sentence
+from ...media.verdict.wording import on_date, sentence, short, short_hashes
 from ..api.views.standing import claims_replaced_faces
 from .terms import TERMS
 
 FOLDER: Final = Path(__file__).parent
 MEDIA_TYPES: Final = MappingProxyType({".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"})
-SHORT_CHARACTERS: Final = 12
 MILLISECONDS: Final = 1000
 YEAR_9999_MS: Final = 253_402_300_799_000
-
-
-def short(text: str) -> str:
-    """Return the first digits of a hash; a leading run of zeros, as work makes it, is kept."""
-    return text if len(text) <= SHORT_CHARACTERS else text[:SHORT_CHARACTERS] + "…"
-
-
-def short_hashes(text: str) -> str:
-    """Return a sentence with every hash in it shortened."""
-    return re.sub("[0-9a-f]{64}", lambda found: short(found[0]), text)
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:

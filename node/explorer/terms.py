@@ -8,19 +8,24 @@ from typing import Final
 
 TERMS: Final[Mapping[str, str]] = MappingProxyType(
     {
-        "attested": "Somebody other than the author made exactly the same pixels again with the named model.",
+        "attested": "Somebody other than the author generated exactly the same pixels with the named model.",
         "batch": "Images that an organisation registered together, under one signature.",
         "block": "A signed page of the ledger. Each one names the one before it, so nothing in between can be changed "
         "unnoticed.",
         "checkpoint": "A block that the network's administrators signed. What was registered up to there is final.",
         "claimed synthetic": "An organisation says under its name that this image is AI-generated. The ledger proves who "
         "said so and when, not that it is true.",
-        "cluster": "Images that look alike, as the producer's program sorted them.",
-        "confirmations": "How many blocks stand on this registration, its own counted. The more there are, the harder it "
-        "is to take back.",
+        "cluster": "A group of similar images, as sorted by the producer's program.",
+        "confirmations": (
+            "The number of blocks from this registration's block to the newest, counting both. The more "
+            "there are, the harder it is to undo."
+        ),
         "file hash": "A fingerprint of the file's bytes. Re-encoding the image gives another one.",
         "filter": "Leaves out generated images before release, such as those that are too close to the training data.",
-        "generator index": "The number from which the model made this image; with the batch's seed, it can make it again.",
+        "generator index": (
+            "The number from which the model generated this image. With the batch's seed, the image can "
+            "be generated again."
+        ),
         "middle": "The image whose perceptual hash has most in common with the others of its cluster.",
         "mining": "Searching for the number that completes a block. It limits how fast blocks come; nobody is paid for it.",
         "perceptual hash": "A fingerprint of 256 bits that stays nearly the same when an image is resized or re-encoded.",

@@ -95,7 +95,7 @@ class Thumbnails:
             raise ApiProblem(
                 503,
                 "busy",
-                f"expected at most {WAITING_MAX} thumbnails to make, got more; try again",
+                f"the node is busy making {WAITING_MAX} thumbnails; try again",
                 headers={"Retry-After": "1"},
             )
         self._waiting += 1
@@ -142,7 +142,7 @@ async def thumbnail(request: web.Request) -> web.Response:
     digest, objects = path_hash(request, "hash"), context_of(request).objects
     made = None if objects is None else await request.app[THUMBNAILS].get(objects, digest)
     if made is None:
-        raise not_found("object-not-available", "this node does not show that picture", got=digest.hex())
+        raise not_found("object-not-available", "this node does not show that image", got=digest.hex())
     return web.Response(body=made.data, content_type=made.media_type, headers={"Cache-Control": CACHE})
 
 

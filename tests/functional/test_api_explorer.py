@@ -41,7 +41,7 @@ async def test_index_folds_blocks_that_registered_nothing() -> None:
         page = await served.page("/")
         assert '<meta http-equiv="refresh"' in page
         assert f'<a href="./block/7">7</a> to <a href="./block/{block.hash.hex()}">32</a>' in page
-        assert "<b>5 images</b> in 6 stages of a production, 1 batch" in page
+        assert "<b>5 images</b> in 6 provenance stages, 1 batch" in page
         assert "5 blocks registered nothing" in page
         assert "genesis" in page
         older = await served.page("/?before=4")
@@ -127,7 +127,7 @@ async def test_image_page_of_an_unfiltered_batch_prints_filter_none() -> None:
         await served.node.put(SUBMITTER, payload, header)
         await served.node.seal()
         page = await served.page(f"/image/{picture.pixel_hash.hex()}")
-        assert "filter: none" in page
+        assert "No release filter compared these images" in page
 
 
 async def test_image_page_tells_retraction_attestation_and_second_claims() -> None:
@@ -150,7 +150,7 @@ async def test_image_page_tells_retraction_attestation_and_second_claims() -> No
         await served.node.seal()
         page = await served.page(f"/image/{first.pixel_hash.hex()}")
         assert "claimed synthetic, and reproduced" in page
-        assert "All claims of this image" in page
+        assert "All registrations of this image" in page
         own = await served.page(f"/image/{told.pictures[2].pixel_hash.hex()}")
         assert "reproduced" not in own.split("</h1>", maxsplit=1)[0].split("<h1>")[1]
         assert "its own author, which proves nothing" in own
@@ -198,7 +198,7 @@ async def test_search_goes_to_whatever_is_named() -> None:
             async with served.session.get(url, params={"q": wanted}) as response:
                 assert response.status == 200
         missing = await served.page(f"/search?q={seed('unknown').hex()}", status=404)
-        assert "Nothing here is called" in missing
+        assert "Nothing was found for" in missing
         assert "&lt;script&gt;" in await served.page("/search?q=%3Cscript%3E", status=404)
         await served.page("/search?q=" + "a" * 201, status=400)
         assert "Type a height" in await served.page("/search")
@@ -209,7 +209,7 @@ async def test_search_lists_what_begins_alike(monkeypatch: pytest.MonkeyPatch) -
     async with serve() as served:
         told = await register(served.node)
         listed = await served.page("/search?q=0x")  # everything begins so
-        assert "Several things begin with" in listed
+        assert "Several results begin with" in listed
         assert listed.count("<li>") > 10
         assert f'href="./block/{served.node.chain.tree.tip.hash.hex()}"' in listed
         assert told.batch.id.hex()[:12] in listed

@@ -296,4 +296,4 @@ def test_a_node_does_not_start_with_the_wrong_key_for_its_certificate(
         capsys, "node", "start", *arguments, "--listen", "127.0.0.1:0", "--api", "127.0.0.1:0"
     )
     assert code == 3
-    assert "expected the key of Example GmbH's certificate" in line
+    assert "is not the key of Example GmbH's certificate" in line

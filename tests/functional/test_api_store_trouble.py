@@ -13,7 +13,7 @@ async def test_a_failing_store_is_shown_by_status_health_metrics_and_pages() -> 
         runner = api.node.runner
         assert (await api.get("/v1/status"))["store"] == {"state": "ok", "reason": None, "since_ms": None}
         assert (await api.get("/healthz"))["status"] == "ok"
-        assert "takes nothing new" not in await api.page("/")
+        assert "has accepted no new data" not in await api.page("/")
         runner.note_trouble(StoreFull("no space left on device"))
         assert (await api.get("/v1/status"))["store"] == {
             "state": "failing",
@@ -25,7 +25,7 @@ async def test_a_failing_store_is_shown_by_status_health_metrics_and_pages() -> 
         assert "can be read to height 0" in error["message"]
         assert "facechain_store_failing 1.0" in await api.page("/metrics")
         for path in ("/", "/network", "/block/0"):
-            assert "This node takes nothing new since" in await api.page(path)
+            assert "This node has accepted no new data since" in await api.page(path)
         await runner.retry()
         assert (await api.get("/healthz"))["status"] == "ok"
 

@@ -11,7 +11,7 @@ from facechain.node.keys.keystore import Keystore
 from facechain.node.settings.genesis_file import GenesisDocument, write_document
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER
-from support.commands import Capture, failure, output
+from support.commands import Capture, failure, output, report
 from support.pictures import altered, make_picture
 from support.ports import free_ports
 from support.submitting import images, produced, submit
@@ -52,17 +52,17 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     output(capsys, *submit(path))
     network = keeper.genesis.network_id.hex()
     assert run(["audit", str(path / "images" / "00000002.png"), "--trust-network", network]) == 0
-    page = capsys.readouterr().out
+    page = report(capsys)
     assert page.startswith("VERIFIED: claimed synthetic: registered, verified\n")
-    for text in ("filter: none", "no record", f"{network} (trusted)", "provenance"):
+    for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
         assert text in page
     assert "your own headers" in page
     elsewhere = ("--data-dir", str(tmp_path / "elsewhere"))
     assert run(["audit", str(path / "images" / "00000002.png"), *elsewhere]) == 8
-    page = capsys.readouterr().out
-    assert page.startswith("UNVOUCHED: nothing of yours vouches for this chain\n")
-    assert "to settle it: name the network that counts, by its genesis file or its id\n" in page
-    assert "by its own word: name it with --trust-network" in page
+    page = report(capsys)
+    assert page.startswith("UNVOUCHED: you have no trust anchor for this chain\n")
+    assert "What to do: give the genesis file or the id of the network that you trust\n" in page
+    assert "not confirmed: give the network that you trust with --trust-network" in page
 
 
 def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
@@ -74,7 +74,7 @@ def test_the_same_pixels_in_another_file_are_said_to_be_re_coded(
         picture.save(tmp_path / "copy.webp", lossless=True)
     found = audit(capsys, tmp_path / "copy.webp")
     assert found["result"] == "verified"
-    assert "same pixels, file re-coded" in found["headline"]
+    assert "same pixels, but the file was re-encoded" in found["headline"]
     assert found["claims"][0]["layers"][0]["status"] == "differs"
 
 
@@ -97,7 +97,7 @@ def test_altered_copies_are_recognised_and_strangers_are_not(
         assert 0 < match["distance"] <= match["threshold"] or name == "large.png"
         assert found["claims"][0]["verified"]
     assert run(["audit", str(tmp_path / "one.png")]) == 2
-    page = capsys.readouterr().out
+    page = report(capsys)
     assert page.startswith(
         f"ALTERED: altered copy of registered image {original.pixel_hash.hex()}, distance "
     )
@@ -143,7 +143,7 @@ def test_all_claims_of_the_same_pixels_are_told(
         PRODUCER.public.hex(),
     ]
     assert run(["audit", str(path / "00000001.png")]) == 0
-    assert "1 more claims of the same pixels" in capsys.readouterr().out
+    assert "Other registrations of the same pixels: 1." in report(capsys)
 
 
 def test_a_proof_file_is_verified_without_a_node(
@@ -164,10 +164,10 @@ def test_a_proof_file_is_verified_without_a_node(
     assert foreign["failed_layer"] == "chain"
     elsewhere = ("--data-dir", str(tmp_path / "elsewhere"))
     assert run(["verify", str(path / "00000001.png"), str(proof), *elsewhere]) == 8
-    assert "by its own word: name it with --network)" in capsys.readouterr().out
+    assert "not confirmed: give the network that you trust with --network)" in report(capsys)
     assert run(["verify", str(path / "00000002.png"), str(proof), *network]) == 2
-    assert capsys.readouterr().out.startswith(
-        "FAILED: the evidence does not hold: layer pixels: pixel hash: expected "
+    assert report(capsys).startswith(
+        "FAILED: the evidence is not valid: the pixels check failed: pixel hash: expected "
     )
 
 

@@ -16,7 +16,7 @@ from facechain.node.client import NodeClient
 from facechain.node.client.auditing.audited_image import read_image
 from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread
-from support.commands import Capture, output
+from support.commands import Capture, output, report
 from support.image_files import png_of
 from support.pictures import make_picture
 from support.submitting import images, submit
@@ -98,7 +98,7 @@ def test_one_answer_everywhere(keeper: ApiThread, tmp_path: Path, capsys: Captur
         page = page_of(keeper.url, data)
         assert f'data-verdict="{result}"' in page
         if result == "verified":
-            assert answer["headline"].endswith("same pixels, file re-coded")
+            assert answer["headline"].endswith("same pixels, but the file was re-encoded")
             continue
         assert (name, answer["match"]["change"]) == (name, change)
         assert answer["match"]["distance"] <= answer["match"]["threshold"]
@@ -114,7 +114,7 @@ def test_a_proof_holds_for_the_same_pixels_with_opaque_alpha(keeper, tmp_path, c
     Image.open(original).convert("RGBA").save(copy)
     output(capsys, "audit", str(original), "--proof", str(proof))
     assert run(["verify", str(copy), str(proof)]) == 0
-    assert "same pixels, file re-coded" in capsys.readouterr().out
+    assert "same pixels, but the file was re-encoded" in report(capsys)
 
 
 class OldNode(NodeApi):

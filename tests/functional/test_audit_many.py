@@ -68,7 +68,7 @@ def test_standard_input_names_hashes_and_paths(
     monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(given.encode())))
     found = lines(capsys, "-", code=3)
     assert [item["result"] for item in found] == ["verified", "verified", "not-found", "unreadable"]
-    assert "no such file" in found[3]["headline"]
+    assert "is neither an existing file nor a hash" in found[3]["headline"]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -145,8 +145,11 @@ def test_other_files_are_left_alone(faces: Path, tmp_path: Path, capsys: Capture
         code, text = failure(capsys, "audit", str(faces), "--out", str(path))
         assert (code, path.read_text()) == (3, content)
         assert "line 1: expected an answer of an earlier audit" in text
-    assert "ends with .csv or .jsonl" in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]
-    assert "expected one image" in failure(capsys, "audit", str(faces), "--proof", str(tmp_path / "a"))[1]
+    assert (
+        "must name a .csv or .jsonl file"
+        in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]
+    )
+    assert "only one image" in failure(capsys, "audit", str(faces), "--proof", str(tmp_path / "a"))[1]
 
 
 def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> None:

@@ -360,7 +360,7 @@ CASES = (
     case(store_of_zeros, 2, "store", "expected", "got"),
     case(no_genesis, 3, "none.json", "does not exist", "network init"),
     case(damaged_genesis, 2, "genesis.json", "expected", "got"),
-    case(garbage_text, 3, "expected an image file or 64 hex digits", "'what is this'"),
+    case(garbage_text, 3, "is neither an existing file nor a hash of 64 hex digits", "'what is this'"),
     case(garbage_file, 3, "face.png", "expected", "got"),
     case(garbage_proof, 3, "face.fcproof", "expected", "got"),
 )

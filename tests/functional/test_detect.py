@@ -10,7 +10,7 @@ from PIL import Image
 
 from facechain.cli.main import run
 from support.api_thread import ApiThread
-from support.commands import Capture
+from support.commands import Capture, report
 from support.marking import chain, marker
 from support.pictures import make_picture
 from support.submitting import submit
@@ -71,11 +71,11 @@ def test_a_folder_has_a_line_for_each_picture_and_without_a_node_files_still_spe
     assert [line.split("  ")[0] for line in told.out.splitlines()] == [
         *("MARKED", "MARKED", "ALTERED", "NOT FOUND", "UNREADABLE")
     ]
-    assert "5 pictures: 2 marked" in told.err
+    assert "5 images: 2 marked" in told.err
 
     assert detected(capsys, found / "a-marked.png", "--api", silent)[0] == 0
     assert run(["detect", str(found / "d-stranger.png"), "--api", silent]) == 4
-    assert "not looked up: node at" in capsys.readouterr().out
+    assert "not looked up: node at" in report(capsys)
 
 
 def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capture) -> None:

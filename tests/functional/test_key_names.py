@@ -9,7 +9,7 @@ from facechain.cli.main import run
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, STRANGER, SUBMITTER
-from support.commands import Capture, failure, output
+from support.commands import Capture, failure, output, report
 from support.submitting import images
 
 PROPOSE = ("role", "propose", "--key", "admin", "--wait", "1")
@@ -38,7 +38,7 @@ def test_audits_lists_and_pages_show_the_name(named: ApiThread, tmp_path: Path, 
     found = output(capsys, "audit", picture)
     assert found["claims"][0]["story"]["author_name"] == "Example Lab"
     assert run(["audit", picture]) == 0
-    assert f"Example Lab, key {key}" in capsys.readouterr().out
+    assert f"Example Lab, key {key}" in report(capsys)
     assert run(["role", "list"]) == 0
     assert f"{key}  Example Lab" in capsys.readouterr().out
     names = {entry["key"]: entry["name"] for entry in output(capsys, "role", "list")["entries"]}
@@ -56,14 +56,14 @@ def test_audits_lists_and_pages_show_the_name(named: ApiThread, tmp_path: Path, 
 def test_look_alikes_and_misplaced_names_are_refused(named: ApiThread, capsys: Capture) -> None:
     other = PRODUCER.public.hex()
     for arguments, text in (
-        (("submitter", other, "--grant", "--name", "Ex\u0430mple-Lab"), "a name that looks like no other"),
+        (("submitter", other, "--grant", "--name", "Ex\u0430mple-Lab"), "could be confused with"),
         (("submitter", other, "--grant", "--name", "a;b"), "option --name: expected 1 to 64 letters"),
         (
             ("producer", other, "--grant", "--name", "Other"),
-            "a role that the key does not have yet, got producer",
+            "this key already has the role producer",
         ),
-        (("admin", other, "--grant", "--name", "Other"), "a grant of the role producer or submitter"),
-        (("submitter", "stranger", "--revoke", "--name", "Other"), "expected --grant, got --revoke"),
+        (("admin", other, "--grant", "--name", "Other"), "only to the roles producer and submitter"),
+        (("submitter", "stranger", "--revoke", "--name", "Other"), "only with --grant, not with --revoke"),
     ):
         code, line = failure(capsys, *PROPOSE, *arguments)
         assert (code, text in line) == (3, True), line

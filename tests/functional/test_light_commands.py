@@ -18,7 +18,7 @@ from facechain.node.client.auditing.header_chain import HeaderChain
 from facechain.node.client.base.api import NodeApi
 from support.api_thread import ApiThread
 from support.chain import PRODUCER, STRANGER, ChainBuilder, make_genesis
-from support.commands import Capture, failure, output
+from support.commands import Capture, failure, output, report
 from support.light import active_blocks, prove_header, proven
 from support.ports import free_ports
 from support.strangers import forged_state, strangers_line
@@ -51,7 +51,7 @@ def test_headers_are_kept_continued_and_hold_proofs(
     assert again == second
     no_node(monkeypatch)
     assert run(["verify", picture, str(proof), "--headers", str(chain), "--network", network]) == 0
-    assert "3 confirmations of the tip on the given headers" in capsys.readouterr().out
+    assert "3 confirmations of the tip on the given headers" in report(capsys)
     code, err = failure(
         capsys, "verify", picture, str(proof), "--headers", str(chain), "--network", "ab" * 32
     )
@@ -78,15 +78,15 @@ def test_a_role_is_proven_and_verified_without_a_node(
     monkeypatch.setenv("FACECHAIN_DATA_DIR", str(tmp_path / "elsewhere"))
     assert output(capsys, "verify", str(held), "--network", network, code=8)["says"] == "held"
     assert run(["verify", str(held), "--network", network]) == 8
-    page = capsys.readouterr().out
+    page = report(capsys)
     assert page.startswith(
-        "UNVOUCHED: nothing of yours vouches for this chain; by its own word, the key had the role producer at height 4\n"
+        "UNVOUCHED: you have no trust anchor for this chain; according to the proof, the key had the role producer at height 4\n"
     )
-    assert "not checked: anyone can forge a block of no chain" in page
+    assert "not checked, so the block could be forged" in page
     assert f"{network} (trusted)" in page
     assert run(["verify", str(absent), "--headers", str(chain)]) == 1
-    page = capsys.readouterr().out
-    assert page.startswith("NOT HELD: the key had not the role producer at height 4\n")
+    page = report(capsys)
+    assert page.startswith("NOT HELD: the key did not have the role producer at height 4\n")
     assert "never" in page
     assert "on your headers, 1 confirmations" in page
     code, err = failure(capsys, "verify", str(held), "--height", "6")
@@ -105,7 +105,7 @@ def test_what_a_stranger_forges_is_refused_with_headers(
     keeper.seal(2)
     output(capsys, "headers", "sync", "--out", str(chain))
     assert run(["verify", str(file)]) == 8
-    assert "give --headers" in capsys.readouterr().out
+    assert "pass --headers" in report(capsys)
     code, err = failure(capsys, "verify", str(file), "--headers", str(chain))
     assert (code, "role proof: block 1: expected" in err) == (2, True)
 
@@ -119,16 +119,16 @@ def test_bad_files_and_options_are_one_clear_line(keeper: ApiThread, tmp_path: P
     cut = tmp_path / "cut.fcrole"
     cut.write_bytes(role.read_bytes()[:-1])
     for arguments, code, text in (
-        (("verify", str(other)), 3, "expected a role proof, or an image and its proof"),
+        (("verify", str(other)), 3, "is not a role proof; to verify an image, give both"),
         (("verify", str(cut)), 3, f"{cut}: "),
         (("verify", str(role), "--headers", str(other)), 3, "expected a facechain headers file"),
-        (("verify", str(role), str(role), "--height", "1"), 3, "option --height: expected a role proof"),
+        (("verify", str(role), str(role), "--height", "1"), 3, "--height applies only to a role proof"),
         (("headers", "sync", "--out", str(other)), 3, "expected a facechain headers file"),
         (("headers", "sync", "--out", str(chain), "--network", "ab" * 32), 2, "network: expected abab"),
         (("role", "prove", PRODUCER.public.hex(), "producer", "--out", str(other), "--network", "ab" * 32), 2, "network"),
         (("role", "prove", "ab", "producer", "--out", str(other)), 1, "ab"),
         (("role", "prove", PRODUCER.public.hex(), "producer", "--out", str(other), "--height", "4"), 3,
-         "option --height: expected at most 3, the block after the tip at 2, got 4"),
+         "--height 4 is too high: the newest block is 2, so the limit is 3"),
     ):  # fmt: skip
         found = failure(capsys, *arguments)
         assert (found[0], text in found[1]) == (code, True), found

@@ -102,7 +102,7 @@ def test_a_model_that_would_not_be_registered_is_refused(
         (submit(produced(tmp_path / "produced"), "--model", "flux"), "stage records of its own"),
         (submit(plain, "--model-version", "1"), "add --model NAME"),
         (submit(plain, "--model", "x" * 129), "128 bytes"),
-        (submit(plain, "--model", "sdxl", "--model-weights", "nowhere"), "a file or a SHA-256"),
+        (submit(plain, "--model", "sdxl", "--model-weights", "nowhere"), "an existing file or a SHA-256"),
         (["submit", "--resume", "--model", "sdxl"], "--resume"),
     ):
         code, line = failure(capsys, *arguments)

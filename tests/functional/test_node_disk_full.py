@@ -166,7 +166,7 @@ def check_failing(client: Client, node: NodeProcess) -> None:
     status, text, _ = client.ask("GET", "/healthz")
     assert (status, json.loads(text)["error"]["code"]) == (503, "store-unavailable")
     assert "facechain_store_failing 1.0" in client.ask("GET", "/metrics")[1]
-    assert "This node takes nothing new since" in client.ask("GET", "/")[1]
+    assert "This node has accepted no new data since" in client.ask("GET", "/")[1]
     assert client.get("/v1/blocks/1")["height"] == 1
 
 

@@ -18,7 +18,7 @@ def test_batches_are_listed_told_and_dropped(tmp_path: Path, capsys: Capture) ->
     assert (entry["images"], entry["key"], entry["state"]) == (3, "sam", sent["level"])
     assert output(capsys, "outbox", "receipt", entry["id"][:8])["batches"] == sent["batches"]
     code, line = failure(capsys, "outbox", "drop", "zz")
-    assert (code, "expected the beginning of one ID of the outbox, got that of 0" in line) == (1, True)
+    assert (code, "matches 0 batches in the outbox" in line) == (1, True)
 
 
 def test_a_batch_that_never_left_can_be_dropped(
@@ -28,7 +28,9 @@ def test_a_batch_that_never_left_can_be_dropped(
     assert failure(capsys, *submit(images(tmp_path / "images")))[0] == 4
     (entry,) = output(capsys, "outbox", "list")
     assert entry["state"] == "not sent"
-    assert "submit --resume sends it" in failure(capsys, "outbox", "receipt", entry["id"])[1]
+    assert (
+        "to send it, run `facechain submit --resume`" in failure(capsys, "outbox", "receipt", entry["id"])[1]
+    )
     assert run(["outbox", "drop", entry["id"][:6]]) == 0
     assert f"dropped {entry['id']}, which was not sent" in capsys.readouterr().err
     monkeypatch.setenv("FACECHAIN_API", node.url)

@@ -14,7 +14,7 @@ from facechain.gan.faces.embedded import EARLIER, open_generator
 from facechain.node.keys.keystore import Keystore
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER
-from support.commands import Capture, failure, output
+from support.commands import Capture, failure, output, report
 from support.submitting import SEED, batch_of, faces_of, images, produced, rendered, submit
 
 pytestmark = pytest.mark.usefixtures("keeper")
@@ -81,7 +81,7 @@ def test_one_image_is_withdrawn_and_the_others_stand(batch: dict[str, Any], caps
     assert reason["reason"] == "shows a person"
     assert story(capsys, image(batch, 1))["record_retractions"] == []
     assert run(["audit", image(batch, 2)]) == 7
-    assert capsys.readouterr().out.startswith(
+    assert report(capsys).startswith(
         "WITHDRAWN: registered as AI-generated, but the image was withdrawn by its author: shows a person\n"
     )
 
@@ -96,7 +96,7 @@ def test_a_batch_is_withdrawn_by_an_administrator(
     assert run(["audit", image(batch, 0), "--proof", proof]) == 7
     capsys.readouterr()
     assert run(["verify", image(batch, 0), proof]) == 7
-    assert f"the whole batch, at height {receipt['height']}" in capsys.readouterr().out
+    assert f"the whole batch, at height {receipt['height']}" in report(capsys)
 
 
 def test_an_attestation_is_named_by_every_audit(faces: dict[str, Any], capsys: Capture) -> None:
@@ -113,12 +113,12 @@ def test_an_attestation_is_named_by_every_audit(faces: dict[str, Any], capsys: C
 def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture) -> None:
     assert output(capsys, "audit", image(faces, 3), "--regenerate")["regenerated"] is True
     assert run(["audit", image(faces, 3), "--regenerate", "--seed", SEED.hex()]) == 0
-    assert "rendered again: exactly the registered pixels" in capsys.readouterr().out
+    assert "Generated again: exactly the registered pixels" in report(capsys)
     text = refused(capsys, 3, "audit", image(faces, 3), "--regenerate", "--seed", "7")
     assert "option --seed: expected the seed of the batch, got another one" in text
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None
     folder = str(faces["images"])
-    assert "option --regenerate: expected one image" in refused(capsys, 3, "audit", folder, "--regenerate")
+    assert "--regenerate works with only one image" in refused(capsys, 3, "audit", folder, "--regenerate")
 
 
 def test_faces_of_a_generator_that_an_earlier_release_embedded_are_rendered_again(
@@ -148,7 +148,7 @@ def test_other_pixels_than_the_rendered_ones_are_not_attested(
     pixels = np.random.Generator(np.random.PCG64(1)).integers(0, 256, size=(2, 32, 32, 3), dtype=np.uint8)
     claimed = registered(capsys, batch_of(tmp_path / "claimed", pixels, model=model))
     text = refused(capsys, 2, "attest", image(claimed, 0), "--key", "carol")
-    assert "image rendered again: expected the registered pixels, got others" in text
+    assert "generating the image again did not give the registered pixels" in text
     assert output(capsys, "audit", image(claimed, 0), "--regenerate", code=2)["regenerated"] is False
 
 
@@ -157,7 +157,7 @@ def test_without_the_model_there_is_nothing_to_attest(
 ) -> None:
     text = refused(capsys, 3, "attest", image(batch, 0), "--key", "carol")
     assert "option --checkpoint: expected the registered model" in text
-    assert "there is nothing to attest" in text
+    assert "cannot be generated again or attested" in text
     plain = images(tmp_path / "plain", 1)
     output(capsys, *submit(plain))
     text = refused(capsys, 2, "attest", str(plain / "00000000.png"), "--key", "carol")
@@ -172,7 +172,7 @@ def test_the_id_that_submit_prints_is_taken_by_retract_and_audit(
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == ["VERIFIED", "VERIFIED", "WITHDRAWN", "VERIFIED"]
     text = refused(capsys, 3, "audit", batch["id"], "--proof", str(tmp_path / "proof"))
-    assert "expected one image, got a batch of 4" in text
+    assert "only one image, and this is a batch of 4" in text
 
 
 def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capture) -> None:
@@ -180,8 +180,8 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         (("carol", batch["id"]), 5, "unauthorized-author"),
         (("stranger", batch["id"]), 5, "unauthorized-author"),
         (("sam", "ab" * 32), 1, "neither on the chain nor in this node's mempool"),
-        (("sam", "ab"), 3, "ab: expected an image file or 64 hex digits, got no such file"),
-        (("sam", " a" * 32), 3, "expected an image file or 64 hex digits"),
+        (("sam", "ab"), 3, "ab is neither an existing file nor a hash of 64 hex digits"),
+        (("sam", " a" * 32), 3, "is neither an existing file nor a hash of 64 hex digits"),
         (("sam", batch["id"], "--record", "4"), 3, "option --record: expected 0 to 3, got 4"),
         (("nobody", batch["id"]), 1, "nobody"),
     )

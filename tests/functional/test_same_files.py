@@ -69,7 +69,7 @@ def test_all_five_commands_find_and_leave_out_the_same_files(untidy, tmp_path, c
         out, err = capsys.readouterr()
         assert [line for line in err.splitlines() if "left out" in line and "TrustMark" not in line] == [
             f"{untidy}: left out: deep/MORE.ZIP/b.txt, notes.txt",
-            f"{untidy}: left out as hidden or made by a system: .hidden.png, Thumbs.db, __MACOSX",
+            f"{untidy}: left out hidden and system files: .hidden.png, Thumbs.db, __MACOSX",
         ]
         return code, out, err
 
@@ -135,7 +135,7 @@ def test_mark_follows_links_to_files_and_leaves_out_other_links(tmp_path, capsys
     assert run(["read", str(out / "a.png")]) == 0
     (folder / "gone.png").symlink_to(tmp_path / "nothing")
     assert run(["mark", str(folder), "--out", str(out)]) == 3
-    assert "a link that leads to none" in capsys.readouterr().err
+    assert "a broken symbolic link" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("data_dir")

@@ -146,7 +146,7 @@ def test_a_node_that_is_down_loses_nothing(
     monkeypatch.setenv("FACECHAIN_API", f"http://127.0.0.1:{free_ports(1)[0]}")
     code, err = failure(capsys, *submit(path))
     assert code == 4
-    assert "kept in the outbox, run `facechain submit --resume`" in err
+    assert "kept in the outbox; to send it, run `facechain submit --resume`" in err
     assert failure(capsys, "submit", "--resume")[0] == 4
     thread = serve(monkeypatch)
     try:
@@ -168,7 +168,7 @@ def test_what_a_program_left_is_resumed_by_the_command(
     ):
         client.submit([make_picture(1).data], key=SUBMITTER)
     code, err = failure(capsys, "submit", "--resume")
-    assert (code, "option --key: expected the key of a batch" in err) == (3, True)
+    assert (code, "its key is not known; name the key with --key" in err) == (3, True)
     (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
     assert "1 images: expected a folder, a zip archive or an image" in receipt["objects"]["skipped"]
@@ -328,9 +328,9 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
         (submit(tmp_path / "cut"), "a.png: expected a complete image"),
         (submit(tmp_path / "missing"), "a folder, a zip archive or an image, got nothing there"),
         (["submit"], "--batch PATH or --resume"),
-        (["submit", "--resume", "--dry-run"], "--dry-run: expected --batch PATH, got --resume"),
+        (["submit", "--resume", "--dry-run"], "--dry-run cannot be used with --resume"),
         (["submit", "--batch", str(tmp_path), "--resume"], "--batch PATH or --resume"),
-        (["submit", "--batch", str(tmp_path)], "the name of a ledger key"),
+        (["submit", "--batch", str(tmp_path)], "a key is needed to sign the batch; name it with --key"),
     ):
         code, err = failure(capsys, *arguments)
         assert code == 3, err

@@ -31,6 +31,8 @@ from support.photographs import YUNET
 
 TUTORIALS = Path(__file__).parents[2] / "docs" / "tutorials"
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+ANY_TEXT = r"(?:.|\n(?=  ))*?"
+"""What `…` stands for. A wrapped line continues with an indent."""
 OWN_HOST = ("unshare", "--net", "--pid", "--mount-proc", "--kill-child")
 """A shell that starts like this has ports of its own, and takes all its processes with it when it ends."""
 
@@ -64,7 +66,7 @@ def steps_of(name: str) -> list[Step]:
 def find(lines: str, output: str) -> re.Match[str] | None:
     """Find the lines in the output. Spaces and line breaks may differ, because they depend on the terminal."""
     patterns = (
-        "^ *" + ".*?".join(r"\s+".join(map(re.escape, part.split())) for part in line.split("…")) + " *$"
+        "^ *" + ANY_TEXT.join(r"\s+".join(map(re.escape, part.split())) for part in line.split("…")) + " *$"
         for line in lines.splitlines()
         if line.strip()
     )

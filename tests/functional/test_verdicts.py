@@ -18,7 +18,7 @@ from facechain.node.api.views import images
 from facechain.node.maintenance.prune import prune_store
 from support.answers import check_answer
 from support.chain import PRODUCER, SUBMITTER
-from support.commands import output
+from support.commands import output, report
 from support.credentials import action, created, maker, signed
 from support.pictures import make_picture, picture_batch
 from support.portrait import make_portrait, picture_of, portrait_file
@@ -126,7 +126,7 @@ def test_a_later_withdrawal_does_not_decide_once_the_oldest_registration_is_prun
     prune_store(keeper.node.chain.store, keeper.node.chain.tree.tip.height - oldest)
     image = json.loads(request(f"{keeper.url}/v1/images/{picture.pixel_hash.hex()}"))
     assert (image["result"], [claim["pruned"] for claim in image["claims"]]) == (None, [True, False])
-    assert "record not held here" in request(f"{keeper.url}/image/{picture.pixel_hash.hex()}")
+    assert "pruned on this node" in request(f"{keeper.url}/image/{picture.pixel_hash.hex()}")
     assert run(["audit", str(path)]) == 8
     assert run(["audit", picture.pixel_hash.hex()]) == 8
     for found in answers(keeper, capsys, path):
@@ -176,4 +176,4 @@ def test_the_metadata_of_an_image_beyond_the_limits_is_reported(keeper, tmp_path
     marks = output(capsys, "read", str(path))
     assert marks["source_field"] == "trainedAlgorithmicMedia"
     assert run(["read", str(path)]) == 0
-    assert re.search(f"watermark +not checked: .*{MAX_SIDE_PIXELS}", capsys.readouterr().out)
+    assert re.search(f"watermark +not checked: .*{MAX_SIDE_PIXELS}", report(capsys))

@@ -40,7 +40,7 @@ def ready(keeper: ApiThread, data_dir: Path, tmp_path: Path, capsys: Capture) ->
     assert run(["view", "key", "--out", str(file), "--no-passphrase", "--json"]) == 0
     out, err = capsys.readouterr()
     assert err == (
-        f"warning: the viewer's key has no passphrase: whoever reads {file} can open what it is granted\n"
+        f"warning: the viewer's key has no passphrase: anyone who can read {file} can open the images granted to it\n"
     )
     made = json.loads(out)
     granted = ("--encryption-key", made["encryption_key"], "--key", "admin", "--wait", "1")
@@ -92,7 +92,7 @@ def test_a_grant_opens_up_to_its_last_block(
     assert receipt["height"] == last
     output(capsys, *opened(ready, receipt["id"]))
     keeper.seal()
-    ended = f"expected one that holds at block {last + 1}, got one that ended with block {last}"
+    ended = f"ended with block {last}, so it is not valid at block {last + 1}"
     refused(capsys, 5, ended, *opened(ready, receipt["id"], out="late.key"))
     assert not (ready["folder"] / "late.key").exists()
 
@@ -104,7 +104,7 @@ def test_a_grant_needs_the_author_a_viewer_and_a_key(ready: dict[str, Any], caps
     (folder / "open.key").write_bytes(SECRET)
     (folder / "open.key").chmod(0o644)
     refused(capsys, 5, "unauthorized-author", *grant(ready, "carol"))
-    refused(capsys, 1, "expected a key with role viewer, got one without it", *grant(ready, viewer="carol"))
+    refused(capsys, 1, "does not have the role viewer", *grant(ready, viewer="carol"))
     refused(capsys, 5, "unknown-reference", *grant(ready, batch="ab" * 32))
     refused(capsys, 3, "BATCH: expected 64 hex digits", *grant(ready, batch="ab"))
     refused(capsys, 3, "expected 32 bytes, got 31", *grant(ready, content=str(folder / "short.key")))
@@ -119,7 +119,7 @@ def test_a_grant_opens_for_its_viewer_alone(ready: dict[str, Any], capsys: Captu
     refused(
         capsys,
         3,
-        "expected the id of a view grant, got that of kind image-batch",
+        "the id of a view grant, but this statement is of kind image-batch",
         *opened(ready, ready["batch"]),
     )
     refused(capsys, 1, "is not stored on this node", *opened(ready, "ab" * 32))

@@ -104,13 +104,13 @@ def test_one_image_is_found_by_its_hash_and_by_its_file(private: Private, capsys
 
 def test_who_has_no_grant_sees_nothing(private: Private, keeper: ApiThread, capsys: Capture) -> None:
     code, error = failure(capsys, *private.shown())
-    assert (code, "expected a grant that this view key opens, got none" in error) == (1, True)
+    assert (code, "this view key has no grant for batch" in error) == (1, True)
     last = len(keeper.node.chain.tree.active)
     grant(capsys, private, "--until", str(last))
     assert output(capsys, *private.shown())["images"] == 3
     keeper.seal()
     code, error = failure(capsys, *private.shown(out="late"))
-    assert (code, f"got one that ended with block {last}" in error) == (5, True)
+    assert (code, f"ended with block {last}, so it is not valid" in error) == (5, True)
     assert not private.out.with_name("late").exists()
 
 
@@ -155,7 +155,7 @@ def test_a_private_batch_that_is_not_encrypted_stays_at_home(
     assert receipt["objects"] == {"sent": 0, "skipped": "a private batch"}
     batch = receipt["batches"][0]
     code, error = failure(capsys, "view", "grant", batch, "vera", "--key", "sam")
-    assert (code, "expected encrypted images at this node, got none" in error) == (1, True)
+    assert (code, "the node has no encrypted images of batch" in error) == (1, True)
     assert len(private.files()) == 3
 
 

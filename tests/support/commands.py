@@ -1,6 +1,7 @@
 """The command line in this process: what a command printed, or how it failed."""
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -26,3 +27,8 @@ def failure(capsys: Capture, *arguments: str) -> tuple[int, str]:
     assert err.startswith("error: ")
     assert err.count("\n") == 1
     return code, err
+
+
+def report(capsys: Capture) -> str:
+    """Return the report that a command printed for people, with its wrapped lines joined again."""
+    return re.sub(r"\n {2,}", " ", capsys.readouterr().out)

@@ -55,9 +55,7 @@ def judge_absence_file(
     from ....consensus.params import Genesis
 
     if pixel_hash is None:
-        raise UsageError(
-            "proof of absence", expected="an image whose pixels can be registered", got="another"
-        )
+        raise UsageError("there is no proof of absence for an image whose pixels cannot be registered")
     file = AbsenceFile.decode(data)
     own = Own(network_id=trusted) if keeper is None else keeper.own(Genesis.decode(file.genesis))
     found = judge_absence(file, replace(own, headers=headers or own.headers), pixel_hash=pixel_hash)

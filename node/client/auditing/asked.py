@@ -66,7 +66,7 @@ def read_digest(text: str) -> bytes:
             "hash",
             expected=f"{HASH_DIGITS} hex digits",
             got=repr(text),
-            advice="a file is named by a pathlib.Path",
+            advice="to name a file, pass a pathlib.Path",
         )
     return found
 
@@ -83,11 +83,14 @@ def read_target(given: Given) -> Target:
 def _read_file(path: Path) -> ImageFile:
     # A pipe or a device might never end.
     if not path.is_file():
-        raise UsageError(str(path), expected="an image file or 64 hex digits", got="no such file")
+        raise UsageError(
+            f"{path} is neither an existing file nor a hash of 64 hex digits",
+            advice="check the path or the hash",
+        )
     try:
         return ImageFile(read_image_file(path))
     except OSError as error:
-        raise UsageError(str(path), expected="a file that can be read", got=error.strerror) from error
+        raise UsageError(f"{path} cannot be read: {error.strerror}") from error
 
 
 def _read_found(image: FoundImage) -> ImageFile:

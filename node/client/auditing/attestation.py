@@ -16,10 +16,10 @@ _MISSING: Final = {
     Result.NOT_FOUND: (NotFoundError, "an image that is not registered"),
     Result.CANNOT_TELL: (CheckFailedError, "one that the node cannot tell about; ask another node"),
     Result.ALTERED: (CheckFailedError, "an altered copy of a registered image"),
-    Result.FAILED: (CheckFailedError, "a registration whose evidence does not hold"),
+    Result.FAILED: (CheckFailedError, "a registration whose evidence is not valid"),
     Result.WITHDRAWN: (CheckFailedError, "one that was withdrawn"),
     Result.DISPUTED: (CheckFailedError, "one that a disputed key signed"),
-    Result.UNVOUCHED: (CheckFailedError, "one on a chain that nothing of yours vouches for"),
+    Result.UNVOUCHED: (CheckFailedError, "one on a chain for which you have no trust anchor"),
 }
 
 
@@ -45,5 +45,7 @@ def _story(found: Audit, number: int) -> Story:
         raise UsageError("option --claim", expected=f"0 to {len(found.claims) - 1}", got=str(number))
     story = found.claims[number].story
     if story is None:
-        raise CheckFailedError(f"claim {number}", expected="evidence that holds", got="a layer that fails")
+        raise CheckFailedError(
+            f"claim {number}", expected="valid evidence", got="evidence that fails a check"
+        )
     return story

@@ -44,7 +44,7 @@ async def fetch_proof(
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:
-            raise NoProof("there is no evidence that holds")
+            raise NoProof("there is no valid evidence")
         story = found.claims[0].story
         is_early = story is not None and (story.checkpoint_height or 0) < story.height
         return Proof(content=content, awaits_checkpoint=is_early)

@@ -131,7 +131,8 @@ def verify_role_proof(
         file = read_role_file(path)
         if file is None:
             raise UsageError(
-                str(path), expected="a role proof, or an image and its proof", got="something else alone"
+                f"{path} is not a role proof",
+                advice="to verify an image, give both the image and its proof file",
             )
         kept = None if keeper is None else keeper.own(Genesis.decode(file.genesis)).headers
     except DecodeError as error:

@@ -115,7 +115,7 @@ class Keeper:
                 f"{self._links}: {error.what}",
                 expected=error.expected,
                 got=error.got,
-                advice="restore the file, or remove it to begin with the genesis",
+                advice="restore the file, or remove it to start again from the genesis",
             ) from error
 
 

@@ -158,7 +158,7 @@ class NodeApi(Connection):
                     f"statement {statement_id.hex()}",
                     expected=f"{confirmations} confirmations within {timeout_seconds:g} s",
                     got=f"{found.confirmations}, {found.receipt}",
-                    advice="the node keeps it; ask again later",
+                    advice="the node still has the statement; check again later",
                 )
             await asyncio.sleep(poll_seconds)
 

@@ -225,7 +225,7 @@ class Connection:
         content_type: str | None = None,
     ) -> AbstractAsyncContextManager[Answer]:
         if self._transport is None:
-            raise RuntimeError("client: expected use as a context manager, got a request before it")
+            raise RuntimeError("the client is not open; use it in an `async with` block")
         headers = {"Accept": media}
         if content_type is not None:
             headers["Content-Type"] = content_type

@@ -59,16 +59,16 @@ class LoopThread:
         """Return what a coroutine returns. Ctrl-C cancels it."""
         problem = None
         if not self.is_open:
-            problem = "an open client, got one that is closed"
+            problem = "the client is closed; open a new one"
         elif self._process != os.getpid():
-            problem = "a client of this process, got one from before a fork; open it afterwards"
+            problem = "the client was opened before this process forked; open it after the fork"
         elif threading.current_thread() is self._thread:
             problem = (
-                "a call from outside, got one from a callback of the client, which would wait for itself"
+                "the client cannot be called from one of its own callbacks, because it would wait for itself"
             )
         if problem is not None:
             work.close()
-            raise RuntimeError(f"client: expected {problem}")
+            raise RuntimeError(problem)
         handed = _Handed(work)
         try:
             return asyncio.run_coroutine_threadsafe(handed.run(), self._loop).result()

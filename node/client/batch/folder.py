@@ -299,7 +299,10 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
     present = set(source.names)
     missing = next((name for name in names if name not in present), None)
     if missing is not None:
-        raise BatchRejected(source.describe(missing), expected="the image of a record", got="nothing")
+        raise BatchRejected(
+            f"{source.describe(missing)} is missing, although the batch has a record for it",
+            advice="copy or produce the batch again",
+        )
     images = examine_all(path, source, names, on_progress)
     _compare(source, facts, records, images)
     public = facts.flag("public")
@@ -388,7 +391,7 @@ def _compare_looks(source: Source, looks: bytes, *, public: bool) -> None:
             source.describe(PERCEPTUAL_FILE),
             expected=f"the perceptual hashes of a public batch, {len(looks)} bytes",
             got="nothing",
-            advice="the folder is not whole: copy it again, or submit its images/ as plain files",
+            advice="the folder is incomplete: copy it again, or submit its images/ as plain files",
         )
 
 

@@ -19,7 +19,7 @@ from .examining import ImageFacts
 from .images import Progress, examine_each
 from .source import BatchRejected
 
-SKIPPED: Final = "--skip-damaged leaves them out"
+SKIPPED: Final = "to leave them out, add --skip-damaged"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

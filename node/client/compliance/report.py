@@ -124,7 +124,7 @@ async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, Batch
     payload = statement.decode_payload()
     if statement.id != digest or not isinstance(payload, ImageBatch) or statement.header.batch is None:
         raise NotFoundError(
-            "batch", expected="the id of a batch, as 'facechain submit' prints it", got="another one"
+            "no batch with this id was found", advice="use the id that `facechain submit` printed"
         )
     return payload, statement.header.batch
 
@@ -139,5 +139,6 @@ async def _verify(
             reasons = claim.judged.reasons if claim.judged.result.value != Result.VERIFIED else ()
             return claim.story, "; ".join(reason.text for reason in reasons)
     raise NotFoundError(
-        "batch", expected="one on the chain", got="one that waits, or that the node cannot prove"
+        "the batch is not in a block yet, or the node cannot prove it",
+        advice="try again after the next block, or ask another node",
     )

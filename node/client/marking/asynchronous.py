@@ -111,7 +111,8 @@ class AsyncMarkingClient:
         folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
         if not folder:
             raise UsageError(
-                "Registrations need a folder to wait in", advice=f"pass data_dir or set {DATA_DIR_VARIABLE}"
+                "A folder is needed to store registrations until they are sent",
+                advice=f"pass data_dir or set {DATA_DIR_VARIABLE}",
             )
         if (certificate_key is None) == (not sign_command):
             raise UsageError("Pass either certificate_key or sign_command")
@@ -182,7 +183,7 @@ class AsyncMarkingClient:
     @property
     def _open(self) -> _Parts:
         if self._parts is None:
-            raise RuntimeError("client: expected use as a context manager, got a call outside it")
+            raise RuntimeError("the client is not open; use it in an `async with` block")
         return self._parts
 
     async def mark(

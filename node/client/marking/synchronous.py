@@ -90,7 +90,7 @@ class MarkingClient:
         if thread is None:
             work.close()
             raise RuntimeError(
-                "client: expected `with MarkingClient(…) as client` or `open()`, got a call outside it"
+                "the client is not open; use `with MarkingClient(…) as client`, or call `open()`"
             )
         return thread.run(work)
 

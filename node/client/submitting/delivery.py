@@ -42,7 +42,7 @@ SIGNINGS_MAX: Final = 8
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """Refusals that another sequence number mends."""
 
-KEPT: Final = "the batch is kept in the outbox, run `facechain submit --resume`"
+KEPT: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
 pause = asyncio.sleep
 """How time passes between two questions to a node."""
@@ -256,9 +256,11 @@ class Delivery:
                     raise
                 statement = None
         raise RefusedError(
-            f"{item.label}: sequence number",
-            expected="one that is free",
-            got="another author of this key each time",
+            (
+                f"{item.label} could not get a sequence number, because another program keeps signing "
+                "with the same key"
+            ),
+            advice="wait for that program to finish, or use another key",
         )
 
     async def _is_all_held(self) -> bool:
@@ -374,7 +376,7 @@ class Delivery:
                     "batch",
                     expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
                     got=f"{done}, {self._note().level}",
-                    advice="the node keeps it; submit the batch again to follow it further",
+                    advice="the node still has the batch; run the same command again to keep waiting",
                 )
             await pause(POLL_SECONDS)
             if not await self._is_all_held():

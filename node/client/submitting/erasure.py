@@ -115,7 +115,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
         )
         return _Plan(requests=(request,), files=0, warnings=(warning,))
     if found.content.get("batch") is None:
-        raise UsageError(f"statement {batch.hex()} is no batch, so it has no files to erase")
+        raise UsageError(f"statement {batch.hex()} is not a batch, so it has no files to erase")
     if key is not None and author != key.hex():
         return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
     files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))

@@ -25,14 +25,14 @@ async def named_note(client: NodeApi, name: str, note: str, *, role: str, subjec
     from ....consensus.kinds import Role
 
     if Role[role.upper()] not in NAMED_ROLES:
-        raise UsageError("option --name", expected="a grant of the role producer or submitter", got=role)
+        raise UsageError(f"--name applies only to the roles producer and submitter, not to {role}")
     try:
         found = with_name(name, note)
     except DecodeError as error:
         raise UsageError("option --name", expected=error.expected, got=error.got) from error
     roles, proposals = await client.roles(None), await client.proposals()
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
-        raise UsageError("option --name", expected="a role that the key does not have yet", got=role)
+        raise UsageError(f"--name applies only to a new role, and this key already has the role {role}")
     if (other := _taken(name, subject, roles, proposals)) is not None:
         raise UsageError(
             "option --name", expected="a name that looks like no other", got=f"{name!r}, like {other!r}"
@@ -48,10 +48,8 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
         return
     if (other := _taken(asked.name, asked.subject, roles, None)) is not None:
         raise CheckFailedError(
-            "proposal",
-            expected="a name that looks like no other",
-            got=f"{asked.name!r}, like {other!r}",
-            advice="approve one with another name",
+            f"the proposed name {asked.name!r} could be confused with {other!r}",
+            advice="approve a proposal with another name",
         )
 
 

@@ -83,7 +83,7 @@ async def send_objects(
             is_same = folder.manifest_hash == draft.manifest_hash
             read = partial(read_sealed_objects, content_key)
         if not is_same:
-            raise ClientError(f"{draft.path} holds another batch now")
+            raise ClientError(f"{draft.path} now contains a different batch")
         upload.names = dict(zip(hashes, folder.names, strict=True))
         if missing is None:
             await upload.run(([file] for file in read(folder)), UPLOADS_AT_ONCE)

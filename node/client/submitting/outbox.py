@@ -321,10 +321,7 @@ class Group:
                 stack.enter_context(file_lock(self.path / "lock"))
             except BlockingIOError as error:
                 raise RefusedError(
-                    f"batch {self.path.name}",
-                    expected="one process at a time",
-                    got="another one that works on it",
-                    advice="wait for it to end",
+                    f"another process is working on batch {self.path.name}", advice="wait for it to finish"
                 ) from error
             yield
 

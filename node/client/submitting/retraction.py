@@ -53,14 +53,16 @@ async def draft_retraction(
         raise UsageError("option --reason", expected=error.expected, got=error.got) from error
     if parts := outbox.parts_of(target):
         advice = f"retract each of its parts: {', '.join(part.hex() for part in parts)}"
-        raise UsageError("TARGET", expected="a batch or stage", got="a group", advice=advice)
+        raise UsageError("TARGET is a group of batches, which cannot be withdrawn in one step", advice=advice)
     found = await client.statement(target)
     if found.height is None:
-        raise RefusedError("target", expected="a statement in a block", got=found.receipt.value)
+        raise RefusedError(
+            f"the target is not in a block (it is {found.receipt.value}), so it cannot be withdrawn"
+        )
     # The rules do not check whether the record is there, and a retraction of none would help nobody.
     if record is not None:
         count = await client.record_count(target)
         if record not in range(count):
-            expected = f"0 to {count - 1}" if count else "none: the target is no batch"
+            expected = f"0 to {count - 1}" if count else "none: the target is not a batch"
             raise UsageError("option --record", expected=expected, got=str(record))
     return Retract(target=target, record=record, reason=reason)

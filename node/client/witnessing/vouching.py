@@ -87,9 +87,8 @@ class Voucher:
             vote = await self._draft(client, vote.height, vote.hash)
             votes.keep(vote)
         raise RefusedError(
-            f"checkpoint of block {vote.height}: sequence number",
-            expected="one that is free",
-            got="another statement of this key each time",
+            f"the checkpoint of block {vote.height} could not get a sequence number, because another "
+            "program keeps signing with the same key"
         )
 
     def _sign(self, vote: Vote) -> Statement:
@@ -144,7 +143,7 @@ def _checked(board: Checkpoints, height: int, votes: Votes) -> bytes:
     here = board.chain.get(vote.height)
     raise Contradiction(
         f"block {vote.height}",
-        expected=f"{vote.hash.hex()}, for which this key vouched",
+        expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
         got=f"a tip at {board.height}" if here is None else here.hex(),
         advice="see docs/checkpoints.md",
     )

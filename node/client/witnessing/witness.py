@@ -82,7 +82,7 @@ class Witness:
         if status.syncing:
             return self._report("waiting", "the node is still syncing")
         if key not in board.administrators:
-            return self._report("waiting", f"{key.hex()} is no administrator's key")
+            return self._report("waiting", f"{key.hex()} is not an administrator's key")
         if board.quorum > 1 and not status.content.get("peers"):
             return self._report("waiting", "the node has no peers, so the others may be on another chain")
         voucher = Voucher.of(self._data_dir, self._author.key, status.network_id)

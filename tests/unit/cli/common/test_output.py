@@ -1,12 +1,14 @@
 """What commands print for people: lists as words, for programs as lists."""
 
 import json
+import sys
 
 import pytest
 
-from facechain.cli.common.output import emit, say
+from facechain.cli.common.output import emit, emit_report, facts, say
 from facechain.cli.common.producer_options import show
 from facechain.cli.errors import report
+from facechain.cli.escapes import WIDTH, wrapped
 
 
 def test_a_list_is_words_for_people_and_a_list_for_programs(capsys: pytest.CaptureFixture[str]) -> None:
@@ -41,3 +43,28 @@ def test_json_keeps_its_value_without_raw_control_characters(capsys):
 def test_an_error_writes_out_the_control_characters_of_a_name(capsys):
     report(FileNotFoundError(2, "No such file", "a\x1b]0;title\x07.png"))
     assert "a\\x1b]0;title\\x07.png" in capsys.readouterr().err
+
+
+LONG = " ".join(["VERIFIED: word"] * 20)
+
+
+def test_a_report_fits_the_width_and_continues_in_its_last_column(capsys):
+    emit_report(None, as_json=False, lines=[LONG, "", *facts([("model", LONG)])])
+    headline, table = (part.splitlines() for part in capsys.readouterr().out.split("\n\n"))
+    assert max(map(len, headline + table)) <= WIDTH
+    assert {line.index(line.lstrip()) for line in headline[1:]} == {2}
+    assert {line.index(line.lstrip()) for line in table[1:]} == {len("model  ")}
+    assert " ".join(map(str.strip, headline)) == LONG
+
+
+def test_a_word_that_may_be_copied_is_never_split():
+    path = "/".join(["a-folder"] * 20)
+    assert wrapped(f"wrote {path}") == ["wrote", f"  {path}"]
+
+
+def test_a_message_is_wrapped_only_on_a_terminal(capsys, monkeypatch):
+    say(LONG)
+    assert capsys.readouterr().err == f"{LONG}\n"
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    say(LONG)
+    assert capsys.readouterr().err.splitlines() == wrapped(LONG)

@@ -53,7 +53,7 @@ def test_a_folder_is_marked_once(folder: Path, root: Path, capsys: pytest.Captur
     assert (out / "a.png").read_bytes() == before
     assert run(["read", str(out / "more" / "b.jpg"), "--trust", str(root)]) == 0
     shown = capsys.readouterr().out
-    assert "intact, by a signer that you trust" in shown
+    assert "valid, and the signer is on your trust list" in shown
     assert "trainedAlgorithmicMedia" in shown
     assert run([*command, "--generator", "ab" * 32]) == 5, "a mark that says more is another one"
     again = ["mark", str(out / "a.png"), "--out", str(folder / "again")]
@@ -115,7 +115,7 @@ def test_without_adobes_package_it_is_named(folder, root, capsys, monkeypatch):
     assert not out.exists()
     picture_of(make_portrait(300)).save(folder / "a.png")
     assert run(["read", str(folder / "a.png")]) == 1
-    assert "TrustMarks are left out" in capsys.readouterr().err
+    assert "TrustMarks are not checked" in capsys.readouterr().err
 
 
 def test_one_damaged_picture_does_not_keep_the_others_from_being_marked(
@@ -143,7 +143,7 @@ def test_reading_tells_none_from_damaged(
     (folder / "a.png").write_bytes(marked)
     capsys.readouterr()
     assert run(["read", str(folder / "a.png")]) == 2
-    assert "DOES NOT HOLD" in capsys.readouterr().out
+    assert "NOT VALID" in capsys.readouterr().out
 
 
 def test_options_that_do_not_fit_are_told(folder: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -22,7 +22,7 @@ def test_two_administrators_vouch_for_the_block_below_the_margin(
     node.seal(MARGIN_BLOCKS + 2)
     node.node.blocks_after_submit = 1
     assert run(["checkpoint", "show"]) == 1
-    assert "expected one with enough approvals, got none yet" in capsys.readouterr().err
+    assert "no checkpoint has enough approvals yet" in capsys.readouterr().err
     assert run(["checkpoint", "create", "--key", "alice", "--wait", "1"]) == 0
     assert "checkpoint of block 2" in capsys.readouterr().out
     assert run(["checkpoint", "create", "2", "--key", "bob", "--wait", "1"]) == 0
@@ -54,7 +54,7 @@ def test_a_key_that_vouched_for_another_chain_is_refused(
     for height in ("1", "2"):
         code, err = failure(capsys, "checkpoint", "create", height, "--key", "alice")
         assert code == 5
-        assert f"block 1: expected {bytes(32).hex()}, for which this key vouched" in err
+        assert f"block 1: expected {bytes(32).hex()}, which this key signed as a checkpoint" in err
     assert node.waiting() == []
 
 

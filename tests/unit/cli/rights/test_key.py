@@ -71,7 +71,7 @@ def test_unusable_passphrase_is_a_usage_error(content: bytes, tmp_path: Path, ca
 def test_without_terminal_the_ways_to_give_a_passphrase_are_named(capsys: Capture) -> None:
     code, err = failure(capsys, "key", "new", "alice")
     assert code == 3
-    assert "expected a passphrase file, FACECHAIN_PASSPHRASE or a terminal" in err
+    assert "no terminal to ask for it; set FACECHAIN_PASSPHRASE, or name a file" in err
     assert err.endswith("name a file with --passphrase-file\n")
 
 
@@ -82,7 +82,7 @@ def test_without_terminal_the_ways_to_give_a_copy_s_passphrase_are_named(
     capsys.readouterr()
     code, err = failure(capsys, "key", "export", "bare", "--out", str(tmp_path / "bare.pem"))
     assert code == 3
-    assert "expected a passphrase file, FACECHAIN_NEW_PASSPHRASE or a terminal" in err
+    assert "no terminal to ask for it; set FACECHAIN_NEW_PASSPHRASE, or name a file" in err
     assert err.endswith("name a file with --new-passphrase-file\n")
 
 
@@ -108,7 +108,7 @@ def test_export_keeps_the_passphrase(
     assert target.read_bytes() == keystore.path("alice").read_bytes()
     assert stat.S_IMODE(target.stat().st_mode) == 0o600
     code, err = failure(capsys, "key", "export", "alice", "--out", str(target))
-    assert (code, "existing file" in err) == (5, True)
+    assert (code, "already exists" in err) == (5, True)
     monkeypatch.setenv("FACECHAIN_PASSPHRASE", "old")
     assert output(capsys, "key", "import", "bob", str(target))["encrypted"]
     assert keystore.open("bob", lambda _: b"old").public == LedgerKey.from_seed(SEED).public

@@ -84,10 +84,10 @@ def test_links_from_the_named_network_vouch() -> None:
 def test_a_network_that_nobody_named_vouches_for_nothing() -> None:
     found = judge(claims(plain()), SUBJECT, Own())
     assert (found.result, found.severity) == (Result.UNVOUCHED, Severity.CAUTION)
-    assert found.headline == "nothing of yours vouches for this chain"
-    assert [reason.text for reason in found.reasons] == ["you named no network"]
+    assert found.headline == "you have no trust anchor for this chain"
+    assert [reason.text for reason in found.reasons] == ["you did not say which network you trust"]
     assert [reason.remedy for reason in found.reasons] == [
-        "name the network that counts, by its genesis file or its id"
+        "give the genesis file or the id of the network that you trust"
     ]
     assert found.claims[0].verdict.is_verified
     assert found.severity.label == "caution"
@@ -98,7 +98,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     found = judge(old, SUBJECT, NETWORK)
     assert found.result is Result.UNVOUCHED
     assert found.reasons[0].text.endswith(
-        "no administrators vouch for the tip of the proof, and there are no headers of yours to compare it with"
+        "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     )
     blocks = active_blocks(plain().builder)
     headers = headers_of(plain(), len(blocks))
@@ -106,7 +106,7 @@ def test_a_proof_without_links_needs_headers() -> None:
     assert judge(old, SUBJECT, Own(headers=headers)).claims[0].voucher is Voucher.HEADERS
     short = judge(old, SUBJECT, replace(NETWORK, headers=headers_of(plain(), 2)))
     assert short.reasons[0].text.endswith("your headers end at block 2, the proof's tip is block 4")
-    assert short.reasons[0].remedy == "bring your headers up to date"
+    assert short.reasons[0].remedy == "update your headers with `facechain headers sync`"
 
 
 def headers_of(registered: Registered, count: int) -> LightClient:
@@ -154,7 +154,7 @@ def test_links_without_the_votes_of_remembered_administrators_neither_fail_nor_v
     later = vouched(start())
     found = judge(claims(later), SUBJECT, own)
     assert (found.result, found.claims[0].seen) == (Result.UNVOUCHED, own.seen)
-    assert f"administrators that you remember from block {first.height}" in found.reasons[0].text
+    assert f"administrators that your trust store has from block {first.height}" in found.reasons[0].text
     by_own_node = judge(claims(later), SUBJECT, replace(own, block=claims(later)[0].anchor.hash))
     assert (by_own_node.result, by_own_node.claims[0].seen) == (Result.VERIFIED, own.seen)
 
@@ -226,8 +226,8 @@ def test_an_unvouched_chain_may_still_say_that_an_image_was_withdrawn() -> None:
     found = judge(claims(vouched(chain, (SUBMITTER, said))), SUBJECT, Own())
     assert (found.result, found.severity) == (Result.UNVOUCHED, Severity.BAD)
     assert found.headline == (
-        "nothing of yours vouches for this chain; "
-        "by its own word, the image was withdrawn by its author: a reason"
+        "you have no trust anchor for this chain; "
+        "according to the proof, the image was withdrawn by its author: a reason"
     )
 
 
@@ -239,7 +239,7 @@ def test_recoded_and_reproduced_images_say_so() -> None:
         claims(vouched(chain, (PRODUCER, said))), replace(SUBJECT, file_hash=seed("another file")), NETWORK
     )
     assert found.headline == (
-        "claimed synthetic and reproduced by an attesting auditor: registered, verified; same pixels, file re-coded"
+        "claimed synthetic and reproduced by an attesting auditor: registered, verified; same pixels, but the file was re-encoded"
     )
 
 

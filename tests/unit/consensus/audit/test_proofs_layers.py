@@ -72,7 +72,7 @@ def refusal(evidence: Evidence, subject: Subject = SUBJECT) -> tuple[str, str]:
     assert not verdict.is_verified
     assert not verdict.is_recoded
     after = verdict.layers[LAYERS.index(failure.name) + 1 :]
-    assert {(layer.status, layer.detail) for layer in after} <= {(Status.SKIPPED, "a layer before it failed")}
+    assert {(layer.status, layer.detail) for layer in after} <= {(Status.SKIPPED, "an earlier check failed")}
     return failure.name, failure.detail
 
 
@@ -118,7 +118,7 @@ def test_every_layer_says_what_it_checked() -> None:
         f"signed by {SUBMITTER.public.hex()}",
         "submitter at height 2",
         "statement 0 of 1",
-        f"block 2 {block.hash.hex()}, sealed by {PRODUCER.public.hex()}",
+        f"block 2 {block.hash.hex()}, mined by {PRODUCER.public.hex()}",
         "2 hashes expected for the block, 3 headers checked",
         (
             f"confirmations 3, tip 4 {anchor.hash.hex()}, checkpoint at height 2; "

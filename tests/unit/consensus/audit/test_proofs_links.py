@@ -60,7 +60,7 @@ def test_the_chain_layer_tells_who_vouches_for_the_tip() -> None:
     verdict = walk(good())
     assert verdict.is_verified
     detail = next(layer.detail for layer in verdict.layers if layer.name == "chain")
-    assert ", administrators vouch for it, links from the genesis: 1; network " in detail
+    assert ", signed by administrators, checkpoints from the genesis: 1; network " in detail
 
 
 def test_flipping_bits_of_links_and_later_statements_is_noticed() -> None:
@@ -122,7 +122,9 @@ def test_only_who_may_withdraw_is_quoted_on_a_signature() -> None:
         "provenance",
         f"later statement: expected one by an administrator or the author, got {PRODUCER.public.hex()}",
     )
-    other = "later statement: expected a retraction of what is told here, got another"
+    other = (
+        "later statement: expected a withdrawal of this image, its batch or one of its stages, got another"
+    )
     attestation = Attestation(batch=batch.id, record=1, pixel_hash=seed("pixels"), note="")
     for payload in (attestation, retraction(2), retraction(None, seed("another target"))):
         assert refusal(said(ADMIN, payload)) == ("provenance", other)

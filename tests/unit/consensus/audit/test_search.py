@@ -27,7 +27,7 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
     assert (found.result, found.severity, found.reasons) == (Result.NOT_FOUND, Severity.CAUTION, ())
     assert found.headline == (
         f"not registered on network faces ({NETWORK.hex()[:16]}…), up to block 7 of 2023-11-14T22:13:20+00:00, "
-        "as https://node.example says"
+        "according to https://node.example"
     )
     assert SEARCH.facts() == {
         "network": {"name": "faces", "id": NETWORK.hex()},
@@ -44,9 +44,12 @@ def test_not_found_says_where_up_to_when_and_who_was_asked() -> None:
         ({"peers": 0}, "has no peers"),
         ({"peers": 0, "is_sole_producer": True, "now_ms": SEARCH.time_ms + STALE_MS + 1}, "newest block"),
         ({"syncing": True}, "still fetching blocks"),
-        ({"pruned_below": 5}, "dropped the records below block 5"),
+        ({"pruned_below": 5}, "has pruned the records below block 5"),
         ({"clock_trouble": "an hour behind"}, "has a wrong clock: an hour behind"),
-        ({"now_ms": SEARCH.time_ms + STALE_MS + 1}, "newest block of the node that was asked is of 2023"),
+        (
+            {"now_ms": SEARCH.time_ms + STALE_MS + 1},
+            "newest block of the node that was asked dates from 2023",
+        ),
         ({"network_id": seed("other")}, "is on another network"),
         ({"unproven": "pruned"}, "cannot prove it: pruned"),
     ],

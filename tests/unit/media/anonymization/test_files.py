@@ -55,7 +55,7 @@ def test_results_keep_their_names_and_nothing_else_is_copied(photos, tmp_path, i
 
 def test_originals_and_earlier_results_are_never_replaced(photos, tmp_path):
     for out in (photos, photos / "trip", tmp_path):
-        with pytest.raises(TargetExistsError, match="holds other files"):
+        with pytest.raises(TargetExistsError, match="contains other files"):
             anonymize_files(photos, out, DETECTOR)
     assert written(photos) == FILES
     out = photos / "out"

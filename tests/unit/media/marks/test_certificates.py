@@ -90,7 +90,7 @@ def test_what_is_no_certificate_or_no_key_of_it_is_told() -> None:
         read_certificates(chain().key, "key.pem")
     with pytest.raises(CertificateError, match="expected a private key in PEM"):
         read_key(chain().certificates, certificates, "chain.pem")
-    with pytest.raises(CertificateError, match="got another one"):
+    with pytest.raises(CertificateError, match="is not the key of Example GmbH's certificate"):
         read_key(chain("Other AG").key, certificates, "key.pem")
     locked = P256.private_bytes(
         serialization.Encoding.PEM,

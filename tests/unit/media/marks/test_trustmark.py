@@ -44,7 +44,7 @@ def test_it_is_read_back_and_outlasts_a_jpeg_copy(tmp_path, monkeypatch):
 
 def test_a_picture_in_which_it_is_lost_is_refused(tmp_path, monkeypatch):
     marks = open_trustmarks(write_models(tmp_path, monkeypatch, margin=0.0))
-    with pytest.raises(MarkError, match="one in which it is lost"):
+    with pytest.raises(MarkError, match="could not be read back"):
         marks.embed(make_portrait(200), CODE)
 
 

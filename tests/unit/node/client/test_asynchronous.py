@@ -81,7 +81,7 @@ async def test_a_cancelled_submission_can_be_made_again(
             patch.setattr(delivery, "pause", pause)
             task = asyncio.create_task(node.submit([PICTURES[0].data], key=SUBMITTER, wait=1))
             await waits.wait()
-            with pytest.raises(RefusedError, match="one process at a time"):
+            with pytest.raises(RefusedError, match="another process is working"):
                 await node.submit([PICTURES[0].data], key=SUBMITTER)
             task.cancel()
             with pytest.raises(asyncio.CancelledError):
@@ -144,5 +144,5 @@ async def test_evidence_that_is_none_is_an_error_of_the_library(
 
 
 async def test_a_client_must_be_open() -> None:
-    with pytest.raises(RuntimeError, match="context manager"):
+    with pytest.raises(RuntimeError, match="not open; use it in an `async with` block"):
         await AsyncNodeClient().status()

@@ -104,7 +104,7 @@ def test_a_client_does_not_live_on_in_a_forked_process(
 ) -> None:
     with client_of(keeper) as node:
         monkeypatch.setattr(os, "getpid", lambda: 1)
-        with pytest.raises(RuntimeError, match="before a fork"):
+        with pytest.raises(RuntimeError, match="before this process forked"):
             node.status()
 
 

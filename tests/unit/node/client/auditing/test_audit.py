@@ -180,7 +180,7 @@ def test_false_evidence_fails_and_names_the_layer(node: ApiThread, client: type[
     assert claim["failed_layer"] == ("pixels" if client is OtherEvidence else "batch root")
     assert claim["story"] is None
     assert audit_lines(found)[0].startswith(
-        f"FAILED: the evidence does not hold: layer {claim['failed_layer']}: "
+        f"FAILED: the evidence is not valid: the {claim['failed_layer']} check failed: "
     )
 
 
@@ -195,7 +195,7 @@ def test_a_registration_without_evidence_is_no_verdict(node: ApiThread) -> None:
     assert (found.result, found.result.exit_code) == (Result.CANNOT_TELL, ExitCode.UNVOUCHED)
     page = audit_lines(found)
     assert "names a registration but cannot prove it: evidence-unavailable: pruned" in page[0]
-    assert "to settle it: ask another node" in page
+    assert "What to do: ask another node" in page
 
 
 def test_what_is_no_evidence_is_refused(node: ApiThread) -> None:
@@ -215,7 +215,7 @@ def test_not_found_says_where_and_who_was_asked(node: ApiThread, tmp_path: Path)
         "asked": node.url,
     }
     assert f"up to block {tip.height} of " in answer["headline"]
-    assert answer["headline"].endswith(f"as {node.url} says")
+    assert answer["headline"].endswith(f"according to {node.url}")
 
 
 def without_peers(node: LoneNode) -> None:
@@ -240,7 +240,7 @@ def pruned(node: LoneNode) -> None:
         (without_peers, "has no peers"),
         (with_a_wrong_clock, "wrong clock: an hour behind"),
         (with_an_old_tip, "the newest block of"),
-        (pruned, "dropped the records below block 3"),
+        (pruned, "has pruned the records below block 3"),
     ],
 )
 def test_a_node_that_may_have_missed_something_settles_nothing(
@@ -331,7 +331,7 @@ def test_the_story_is_told_whole(node: ApiThread) -> None:
     assert page.startswith(
         "WITHDRAWN: registered as AI-generated, but its batch was withdrawn by its author: all\n"
     )
-    assert "the key that signed it is disputed from height 1 on\n" in page
+    assert "The key that signed it is disputed from height 1 on.\n" in page
     assert "the whole batch, at height" in page
     assert "from height 1" in page
 
@@ -353,8 +353,8 @@ def test_a_withdrawn_model_and_the_words_of_others_are_told(node: ApiThread) -> 
         == "WITHDRAWN: registered as AI-generated, but its model was withdrawn by its author: knows its training data"
     )
     page = "\n".join(lines)
-    assert f"a model (steps 9); RETRACTED: knows its training data ({SUBMITTER.public.hex()})" in page
-    assert f"leaks; 1 more fact with --json, said by {PRODUCER.public.hex()}" in page
+    assert f"a model (steps 9); WITHDRAWN: knows its training data ({SUBMITTER.public.hex()})" in page
+    assert f"leaks; 1 more fact with --json, stated by {PRODUCER.public.hex()}" in page
     assert "no differential privacy\n" in page
 
 

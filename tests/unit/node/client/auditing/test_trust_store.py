@@ -123,7 +123,7 @@ def test_damaged_headers_are_fetched_again_and_a_damaged_link_is_said(
     assert again.headers is not None
     assert again.headers.tip.hash == whole.headers.tip.hash
     link.write_bytes(b"something else")
-    with pytest.raises(UsageError, match="remove it to begin with the genesis"):
+    with pytest.raises(UsageError, match="remove it to start again from the genesis"):
         keeper.own()
 
 

@@ -35,7 +35,7 @@ def test_a_thread_that_was_closed_takes_nothing() -> None:
     thread = LoopThread(nullcontext())
     assert thread.run(work()) == 7
     thread.close()
-    with pytest.raises(RuntimeError, match="one that is closed"):
+    with pytest.raises(RuntimeError, match="the client is closed"):
         thread.run(work())
 
 

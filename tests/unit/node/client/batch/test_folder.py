@@ -126,7 +126,7 @@ DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     ),
     "an image is gone": (
         lambda path: (path / "images/00000012.png").unlink(),
-        "expected the image of a record",
+        "is missing, although the batch has a record for it",
     ),
     "records were cut": (
         lambda path: (path / "records.bin").write_bytes((path / "records.bin").read_bytes()[:-1]),

@@ -70,5 +70,5 @@ def test_the_numbers_of_a_sidecar_can_be_looked_up_by_name(folder):
 def test_a_damaged_numbering_is_refused(folder):
     for damaged in (b"{", b"[]", b'{"format": "facechain-watermarks-1", "seed": "00", "numbers": {}}'):
         (folder / NUMBERING_FILE).write_bytes(damaged)
-        with pytest.raises(BatchRejected, match="a number for each picture"):
+        with pytest.raises(BatchRejected, match="a number for each image"):
             read_batch(folder)

@@ -119,7 +119,7 @@ def test_damage_is_named(outbox: Outbox, images: Path, damage: str) -> None:
 def test_only_one_command_works_on_a_batch(outbox: Outbox, images: Path) -> None:
     batch = read_batch(images)
     group = outbox.keep(draft_of(images), batch.records, batch.looks)
-    with group.locked(), pytest.raises(RefusedError, match="one process at a time"), group.locked():
+    with group.locked(), pytest.raises(RefusedError, match="another process is working"), group.locked():
         pass
     with group.locked():
         pass
