@@ -79,19 +79,18 @@ class FileStates:
         places = chain.claims_of_file(digest, limit=CLAIMS_MAX)
         claims = [(self._batch(chain, place.place), place.record) for place in places]
         # The order of waiting batches is still open, so the one that shows least counts as the oldest.
-        choices = [batch.choice for batch, _ in claims] + sorted(
-            waiting, key=lambda item: item.publication.openness
-        )
-        if not choices:
+        pending = sorted(waiting, key=lambda item: item.publication.openness)
+        if not claims and not pending:
             return None
-        author = choices[0].author
+        author = (claims[0][0].choice if claims else pending[0]).author
         own = [(batch, record) for batch, record in claims if batch.choice.author == author]
         if any(not batch.erased.isdisjoint((None, record)) for batch, record in own):
             state = FileState.ERASED
         elif claims and not claims[0][0].withdrawn.isdisjoint((None, claims[0][1])):
             state = FileState.WITHDRAWN
         else:
-            chosen = (item.publication for item in choices if item.author == author)
+            standing = [batch.choice for batch, record in own if batch.withdrawn.isdisjoint((None, record))]
+            chosen = (item.publication for item in (*standing, *pending) if item.author == author)
             state = FileState(max(chosen, key=lambda item: item.openness))
         return FileStatus(state=state, author=author)
 

@@ -208,3 +208,16 @@ async def test_the_commands_take_an_image_a_hash_or_a_batch(tmp_path, data_dir, 
 
         assert (await command("erase", batch, "--key", "sam", "--wait", 1))["files"] == 4
         await node.until(lambda: not any(on_disk(tmp_path / "node", picture) for picture in pictures))
+
+
+async def test_withdrawing_the_batch_that_published_a_file_makes_it_unpublished_again(tmp_path):
+    authors = Authors()
+    hidden, shown = authors.unpublished(SUBMITTER, PICTURES), authors.batch(SUBMITTER, PICTURES[:2])
+    async with live_node(tmp_path, authors.genesis) as node:
+        await authors.mine(node, *hidden, shown)
+        assert [await offer(node, picture) for picture in PICTURES] == [200, 200, 403]
+        await authors.mine(
+            node, authors.builder.statement(SUBMITTER, Retract(target=shown.id, record=0, reason=""))
+        )
+        assert [await shows(node, picture) for picture in PICTURES] == [False, True, False]
+        assert await offer(node, FIRST) == 403
