@@ -143,6 +143,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         "/v1/images/{hash}",
         read.get_image,
         "Every registration of a pixel hash or file hash, oldest first",
+        query=(Query(name="file_only", about="whether to ignore pixel hashes", pattern="^(true|false)$"),),
         errors=(404,),
     ),
     _get(

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -221,3 +222,24 @@ async def test_withdrawing_the_batch_that_published_a_file_makes_it_unpublished_
         )
         assert [await shows(node, picture) for picture in PICTURES] == [False, True, False]
         assert await offer(node, FIRST) == 403
+
+
+async def test_a_stranger_who_registers_file_hashes_and_batch_ids_as_pixels_blocks_no_request(tmp_path):
+    authors = Authors()
+    batches = [authors.batch(SUBMITTER, [picture]) for picture in PICTURES]
+    names = [*(picture.file_hash for picture in PICTURES), *(batch.id for batch in batches)]
+    decoys = [replace(FIRST, pixel_hash=name, file_hash=name[::-1]) for name in names]
+    async with (
+        live_node(tmp_path / "node", authors.genesis) as node,
+        AsyncNodeClient(f"http://{node.addresses.api}", token=TOKEN, data_dir=tmp_path / "client") as client,
+    ):
+        await authors.mine(node, *batches, authors.batch(STRANGER, decoys))
+        for target in (FIRST.data, SECOND.file_hash.hex(), batches[2].id.hex()):
+            assert (await client.erase(target, key=SUBMITTER)).files == 1
+        for target in (FIRST.file_hash.hex(), batches[1].id.hex()):
+            await client.retract(target, key=SUBMITTER, reason="")
+        pool = node.node.pool
+        sent = sorted((pool.get(leaf) for leaf in pool.leaves()), key=lambda item: item.header.sequence)
+        assert [item.decode_payload().target for item in sent[3:]] == [batch.id for batch in batches[:2]]
+        await authors.mine(node, *sent[:3])
+        assert [await offer(node, picture) for picture in PICTURES] == [410] * 3

@@ -29,7 +29,7 @@ from ..base.limits import (
     RETRY_AFTER_SECONDS,
 )
 from ..base.objects import media_type
-from ..base.parameters import path_hash, query_uint, read_hash, read_uint, wants_bytes
+from ..base.parameters import path_hash, query_flag, query_uint, read_hash, read_uint, wants_bytes
 from ..base.problems import ApiProblem, bad_request, not_found
 from ..base.searching import search_of
 from ..base.snapshot import Snapshot
@@ -215,9 +215,10 @@ async def _about_image(context: ApiContext, compute: Callable[[Snapshot, Search 
 
 async def get_image(request: web.Request) -> web.Response:
     """Answer with every registration of a pixel hash or file hash."""
-    digest = path_hash(request, "hash")
+    digest, file_only = path_hash(request, "hash"), query_flag(request, "file_only", default=False)
     text = await _about_image(
-        context_of(request), lambda snapshot, search: image_json(snapshot, digest, search)
+        context_of(request),
+        lambda snapshot, search: image_json(snapshot, digest, search, file_only=file_only),
     )
     return tagged(web.json_response(text=text))
 

@@ -12,16 +12,18 @@ from .blocks import JsonObject
 from .images import RECORD_FIELDS, find_places, image_view, record_view
 
 
-def image_json(snapshot: Snapshot, digest: bytes, search: Search | None = None) -> str:
+def image_json(
+    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
+) -> str:
     """Return `image_view` as JSON.
 
     Raises:
         ApiProblem: 404 `not-registered`.
     """
-    matched, places = find_places(snapshot, digest, search)
+    matched, places = find_places(snapshot, digest, search, file_only=file_only)
     opened = _unnamed(snapshot, places)
     if opened is None or opened.told is None:
-        view = image_view(snapshot, digest, search)
+        view = image_view(snapshot, digest, search, file_only=file_only)
         opened = _unnamed(snapshot, places)  # which it now is, unless its batch is too large to be kept
         if opened is None:
             return json.dumps(view)

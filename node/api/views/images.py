@@ -55,7 +55,7 @@ def load_claim(snapshot: Snapshot, place: RecordPlace) -> Claim | None:
 
 
 def find_places(
-    snapshot: Snapshot, digest: bytes, search: Search | None = None
+    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> tuple[str, tuple[RecordPlace, ...]]:
     """Return which hash matched (`pixel-hash` or `file-hash`) and the registrations, oldest first.
 
@@ -66,20 +66,22 @@ def find_places(
         ("pixel-hash", snapshot.chain.claims_of_pixels),
         ("file-hash", snapshot.chain.claims_of_file),
     ):
-        places = look_up(digest, limit=CLAIMS_MAX)
+        places = () if file_only and matched != "file-hash" else look_up(digest, limit=CLAIMS_MAX)
         if places:
             return matched, places
     snapshot.take_time()
     raise not_registered(snapshot, digest, search)
 
 
-def image_view(snapshot: Snapshot, digest: bytes, search: Search | None = None) -> JsonObject:
+def image_view(
+    snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
+) -> JsonObject:
     """Return every claim of an image, oldest first.
 
     Raises:
         ApiProblem: 404 `not-registered`.
     """
-    matched, places = find_places(snapshot, digest, search)
+    matched, places = find_places(snapshot, digest, search, file_only=file_only)
     claims = [claim_view(snapshot, place) for place in places]
     return {
         "hash": digest.hex(),

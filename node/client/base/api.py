@@ -188,9 +188,16 @@ class NodeApi(Connection):
         """Return how often a pixel hash or file hash is registered, 0 when it is not."""
         return len(await self._claims(digest))
 
-    async def _claims(self, digest: bytes) -> list[Fields]:
+    async def file_registrations(self, file_hash: bytes) -> tuple[Registration, ...]:
+        """Return the registrations of a file, the oldest first, even if somebody registered its hash as a pixel hash."""
+        found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
+        return tuple(
+            item for item in found if item.file_hash in {file_hash, None}
+        )  # older nodes ignore the parameter
+
+    async def _claims(self, digest: bytes, query: dict[str, str] | None = None) -> list[Fields]:
         try:
-            return Fields.of("image", await self.get(f"/v1/images/{digest.hex()}")).objects("claims")
+            return Fields.of("image", await self.get(f"/v1/images/{digest.hex()}", query)).objects("claims")
         except NotFoundError:
             return []
 

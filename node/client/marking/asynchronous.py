@@ -299,7 +299,9 @@ class AsyncMarkingClient:
         parts, pending = self._open, ImageReceipt(handle=digest.hex())
         place = await in_thread(parts.queue.find, digest)
         if place is None:
-            own = (item for item in await parts.api.registrations(digest) if item.author == self._key.public)
+            own = (
+                item for item in await parts.api.file_registrations(digest) if item.author == self._key.public
+            )
             claim = next((item for item in own if item.file_hash == digest), None)
             if claim is None:
                 raise NotFoundError(f"This key has marked no file with the hash {digest.hex()}")

@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Final
 from ....consensus.kinds import Kind
 from ....consensus.publication import Erasure
 from ..base.errors import NotFoundError, RefusedError, UsageError
-from .targets import Claim, Target, claims_of, is_administrator
+from .targets import Claim, Target, claims_of, is_administrator, oldest_claim
 
 if TYPE_CHECKING:
     from ..base.answers import StatementStatus
     from ..base.api import NodeApi
+    from ..base.registry import FoundImage
     from .authoring import Author
     from .outbox import Outbox
 
@@ -59,10 +60,11 @@ async def erase(
     await author.greet(client)
     key = author.key.public
     is_admin = await is_administrator(client, key)
-    if claims := await claims_of(client, target):
+    parts = outbox.parts_of(target.digest)
+    if not parts and (claims := await claims_of(client, target)):
         plans = [await _plan_image(client, target, claims, None if is_admin else key)]
     else:
-        batches = outbox.parts_of(target.digest) or (target.digest,)
+        batches = parts or (target.digest,)
         plans = [await _plan_batch(client, batch, None if is_admin else key) for batch in batches]
     warnings = tuple(dict.fromkeys(text for plan in plans for text in plan.warnings))
     requests = [request for plan in plans for request in plan.requests]
@@ -81,7 +83,7 @@ async def _plan_image(client: NodeApi, target: Target, claims: list[Claim], key:
     """Name the oldest claim of each file with these pixels. `key` is None for an administrator."""
     requests, warnings = [], []
     for file_hash, pixel_hash in {claim.file_hash: claim.pixel_hash for claim in claims}.items():
-        oldest = next(iter(await claims_of(client, Target(digest=file_hash))), None)
+        oldest = await oldest_claim(client, file_hash)
         # Anyone can register these pixels with the hash of an unrelated file, which must not be erased for that.
         if oldest is None or (oldest.pixel_hash != pixel_hash and file_hash != target.digest):
             continue
@@ -119,7 +121,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
     if key is not None and author != key.hex():
         return _Plan(requests=(), files=0, warnings=(f"batch {batch.hex()} belongs to key {author}",))
     files = await client.find(list({image.file_hash: None async for image in client.batch_images(batch)}))
-    others = sum(item.file_author is not None and item.file_author.hex() != author for item in files)
+    others = sum([await _belongs_to_another(client, item, bytes.fromhex(str(author))) for item in files])
     warnings = [OLD_NODE] if all(item.file_state is None for item in files) else []
     if others:
         warnings.append(
@@ -130,3 +132,11 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
         files=len(files) - others,
         warnings=tuple(warnings),
     )
+
+
+async def _belongs_to_another(client: NodeApi, file: FoundImage, author: bytes) -> bool:
+    """Tell whether another key registered a file first. The look-up alone may have matched somebody's pixel hash."""
+    if file.file_author in {None, author}:
+        return False
+    found = await client.file_registrations(file.hash)
+    return not found or found[0].author != author

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -36,18 +37,32 @@ class Claim:
 async def claims_of(client: NodeApi, target: Target) -> list[Claim]:
     """Return the registrations of an image, the oldest first; none if the target may be the id of a statement.
 
+    Anyone can register any 32 bytes as either kind of hash, so a match of one kind must not hide the others.
+
     Raises:
         NotFoundError: the target is a file that is not registered.
         RefusedError: the node has pruned a registration.
     """
-    found = () if target.pixel_hash is None else await client.registrations(target.pixel_hash)
-    found = found or await client.registrations(target.digest)
+    if not target.is_file:
+        with suppress(NotFoundError):
+            await client.statement(target.digest)
+            return []
+    found = (
+        *await client.registrations(target.pixel_hash or target.digest),
+        *await client.file_registrations(target.digest),
+    )
     if target.is_file and not found:
         raise NotFoundError(
             "this image is not registered in a block",
             advice="wait for its block; for an edited copy, give the hash that `facechain audit` prints",
         )
-    return [_claim(item) for item in found]
+    return list(dict.fromkeys(_claim(item) for item in sorted(found, key=lambda item: item.height)))
+
+
+async def oldest_claim(client: NodeApi, file_hash: bytes) -> Claim | None:
+    """Return the registration that decides about a file; RefusedError if the node has pruned it."""
+    found = await client.file_registrations(file_hash)
+    return _claim(found[0]) if found else None
 
 
 async def is_administrator(client: NodeApi, key: bytes) -> bool:
