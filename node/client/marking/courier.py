@@ -16,6 +16,7 @@ from ....consensus.base.hashing import sha256
 from ....consensus.publication import Publication
 from ..base.answers import Receipt
 from ..base.errors import ClientError, NotFoundError, RefusedError
+from ..base.http import NodeBusy
 from ..base.threads import in_thread
 from ..batch.stages import MODEL_LABEL, mark_unpublished, model_stage
 from ..submitting.authoring import Author
@@ -117,20 +118,21 @@ class Courier:
         if self._interval_ms is None:
             self._interval_ms = (await self._api.genesis()).params.spacing_ms
         batches = await in_thread(self._queue.gather, age_ms=self._interval_ms, now_ms=now_ms(), up_to=up_to)
-        least = self._confirmations
+        delivered: dict[Batch, int] = {}
         refused: dict[Kind, RefusedError] = {}
         for batch in batches:
             if batch.kind in refused and not batch.statements:
                 continue
             try:
-                confirmations = await self._deliver(batch)
+                delivered[batch] = await self._deliver(batch)
             except RefusedError as error:
                 refused[batch.kind] = error
-                continue
-            if batch.id <= up_to:
-                least = min(least, confirmations)
+        await self._complete(delivered)
         if refused:
             raise next(iter(refused.values()))
+        least = min(
+            [self._confirmations, *(count for batch, count in delivered.items() if batch.id <= up_to)]
+        )
         oldest = await in_thread(self._queue.oldest_ungathered)
         return None if oldest is not None and oldest[0] <= up_to else least
 
@@ -142,12 +144,32 @@ class Courier:
             places = [(part.id, record) for part in receipt.parts for record in range(part.images)]
             await in_thread(self._queue.keep_places, batch, places)
             confirmations = receipt.confirmations
-        refusal = await self._upload(batch)
-        if confirmations >= self._confirmations:
-            if refusal is not None:
-                _log.warning("Marked images are registered, but the node refused their files: %s", refusal)
-            await in_thread(self._forget, batch)
         return confirmations
+
+    async def _complete(self, delivered: dict[Batch, int]) -> None:
+        """Upload the files of batches, and forget those with enough confirmations.
+
+        While the node's storage is unavailable, only the batches with published files stay.
+        """
+        busy = None
+        for batch, confirmations in delivered.items():
+            if busy is not None and batch.kind.publication is Publication.PUBLISHED:
+                continue
+            try:
+                refusal = await self._upload(batch)
+            except NodeBusy as error:
+                if batch.kind.publication is not Publication.PUBLISHED:
+                    raise
+                busy = error
+                continue
+            if confirmations >= self._confirmations:
+                if refusal is not None:
+                    _log.warning(
+                        "Marked images are registered, but the node refused their files: %s", refusal
+                    )
+                await in_thread(self._forget, batch)
+        if busy is not None:
+            raise busy
 
     async def _confirmations_of(self, batch: Batch) -> int | None:
         """Return the fewest confirmations of a batch's parts; None unless the node has them all."""

@@ -20,6 +20,7 @@ from facechain.media.marks.manifest_store import REGISTRATION
 from facechain.media.marks.stores import open_context, read_store
 from facechain.media.pixels.image import decode_image, pixel_hash
 from facechain.media.watermark import read
+from facechain.node.api.base import objects
 from facechain.node.client import (
     AsyncMarkingClient,
     BacklogFullError,
@@ -31,6 +32,7 @@ from facechain.node.client import (
     UsageError,
 )
 from facechain.node.client.marking.queue import keys_with_backlog
+from facechain.node.pictures.bucket import StorageUnavailable
 from facechain.node.pictures.folders import ImageFolders
 from facechain.node.pictures.references import References
 from support.api_thread import ApiThread
@@ -324,3 +326,21 @@ def test_a_key_without_a_role_and_another_network_are_reported(node, connect):
             with pytest.raises(RefusedError, match=reason):
                 client.flush()
             assert client.backlog() == 1
+
+
+def test_an_outage_of_the_nodes_storage_delays_published_files_and_no_registration(
+    node, connect, monkeypatch
+):
+    def fail(*_):
+        raise StorageUnavailable
+
+    with connect(node) as client, monkeypatch.context() as outage:
+        outage.setattr(objects.ObjectFolder, "put", fail)
+        outage.setattr(objects, "RETRY_AFTER_SECONDS", 3_600)
+        (published,) = mark_tiny(client, publish=True)
+        mark_tiny(client, model="later")
+        client.close()
+    assert len(waiting_batches(node)) == 2
+    with connect(node) as client:
+        client.flush()
+    assert any(node.config.objects.rglob(published.handle))
