@@ -45,6 +45,9 @@ ITEMS: Final = (
     Item(name="audits"),
 )
 
+_DATABASE: Final = ".sqlite"
+_DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
+
 _NOT_LISTED: Final = frozenset({"store", "genesis.json", "links", "node.json"})
 """Saved by the backup itself, or made again by the node."""
 
@@ -71,7 +74,9 @@ def size_of_files(root: Path) -> int:
 def save_files(root: Path, backup: Path) -> tuple[Copied, ...]:
     """Copy the items of a data directory, in which a node may be running, into a backup."""
     present = (item for item in ITEMS if (root / item.name).exists())
-    copied = tuple(_copy(item, root / item.name, backup / (item.saved_as or item.name)) for item in present)
+    copied = tuple(
+        _copy(item, root / item.name, backup / (item.saved_as or item.name), in_use=True) for item in present
+    )
     os.sync()  # one call for what may be a million files
     return copied
 
@@ -124,7 +129,7 @@ def _files(path: Path) -> Iterator[Path]:
         yield from (Path(folder, name) for name in names)
 
 
-def _copy(item: Item, source: Path, target: Path) -> Copied:
+def _copy(item: Item, source: Path, target: Path, *, in_use: bool = False) -> Copied:
     """Copy the files that `target` lacks, with their modes and times."""
     files = size_bytes = 0
     for folder, _, _ in os.walk(source):
@@ -132,6 +137,12 @@ def _copy(item: Item, source: Path, target: Path) -> Copied:
     for file in _files(source):
         copy = target / file.relative_to(source)
         if copy.exists() or is_temporary(str(file.relative_to(source))):
+            continue
+        if in_use and file.suffix in _DATABASE_PARTS:
+            continue
+        if in_use and file.suffix == _DATABASE:
+            size_bytes += _copy_database(file, copy)
+            files += 1
             continue
         try:
             state, content = file.stat(), file.read_bytes()
@@ -143,3 +154,18 @@ def _copy(item: Item, source: Path, target: Path) -> Copied:
         size_bytes += len(content)
         files += 1
     return Copied(name=item.name, files=files, size_bytes=size_bytes)
+
+
+def _copy_database(file: Path, copy: Path) -> int:
+    """Copy an SQLite database as of one moment, which copying its files one by one does not do; return the bytes."""
+    copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
+    copy.touch(mode=0o600)
+    try:
+        with (
+            closing(sqlite3.connect(f"{file.absolute().as_uri()}?mode=ro", uri=True)) as source,
+            closing(sqlite3.connect(copy)) as target,
+        ):
+            source.backup(target)
+    except sqlite3.Error as error:
+        raise OSError(f"{file} could not be copied: {error}") from error
+    return copy.stat().st_size

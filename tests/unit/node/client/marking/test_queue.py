@@ -11,6 +11,7 @@ from facechain.consensus.records import NO_CLUSTER, Record
 from facechain.media.marks import Model
 from facechain.node.client import CheckFailedError
 from facechain.node.client.marking.queue import RUN_NUMBERS, Entry, ImageQueue, Kind, Limits
+from facechain.node.maintenance.backups.saved_files import restore_files, save_files
 
 LIMITS = Limits(images=1_000, file_bytes=1)
 INTERVAL_MS = 60_000
@@ -75,3 +76,17 @@ def test_a_damaged_or_newer_database_is_named(queue, tmp_path):
     (tmp_path / "queue.sqlite").write_bytes(b"damaged" * 1_000)
     with pytest.raises(OSError, match=r"queue\.sqlite: file is not a database"):
         ImageQueue.open(tmp_path)
+
+
+def test_a_backup_holds_a_queue_that_is_in_use_as_one_file(queue, tmp_path):
+    backup, restored = tmp_path / "backup", tmp_path / "restored"
+    backup.mkdir()
+    restored.mkdir()
+    for _ in range(3):
+        add(queue)
+    assert (queue.folder / "queue.sqlite-wal").stat().st_size, "the newest images are not in the main file"
+    save_files(tmp_path, backup)
+    assert [path.name for path in backup.rglob("queue.*")] == ["queue.sqlite"]
+    restore_files(backup, restored)
+    with closing(ImageQueue.open(restored / "outbox/marking/key")) as copy:
+        assert gathered(copy, INTERVAL_MS) == [[0, 1, 2]]
