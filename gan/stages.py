@@ -1,7 +1,7 @@
 """Stage records: what each step of the pipeline says about itself, before it is signed.
 
 A step writes `stage.json` beside its output: its own record preceded by those of all steps it
-used, so that any output can be anchored on its own. Record format: docs/producer.md.
+used, so that any output can be anchored on its own. Record format: docs/batch-folder.md.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class StageRecord:
             _check(fits, "length of a detail", key)
 
     def to_json(self) -> dict[str, object]:
-        """The record as docs/producer.md describes it."""
+        """The record as docs/batch-folder.md describes it."""
         return {
             "label": self.label,
             "stage_type": self.stage_type.label,
@@ -165,4 +165,4 @@ def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
 
 def _check(holds: bool, what: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
-        raise StageError(f"stage record: {what}", expected="a value docs/producer.md allows", got=got)
+        raise StageError(f"stage record: {what}", expected="a value docs/batch-folder.md allows", got=got)

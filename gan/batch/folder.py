@@ -1,4 +1,4 @@
-"""Writes a produced batch as a folder (layout: docs/producer.md, "Batch folder").
+"""Writes a produced batch as a folder (layout: docs/batch-folder.md).
 
 The folder is built under another name and renamed, so one that exists is complete.
 """

@@ -161,7 +161,7 @@ def describe_object(data: bytes) -> ImageObject:
 
 
 def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
-    """The manifest, byte for byte as it is hashed (docs/producer.md, "Batch folder")."""
+    """The manifest, byte for byte as it is hashed (docs/batch-folder.md)."""
     entries = [
         {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}
         for item in objects

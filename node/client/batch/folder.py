@@ -1,6 +1,6 @@
 """A batch as it lies on disk, read and checked before anything is signed.
 
-Owns the reading of a produced batch folder (layout: docs/producer.md, "Batch folder"; neither torch nor the
+Owns the reading of a produced batch folder (layout: docs/batch-folder.md; neither torch nor the
 producer is needed), of plain folders and of zip archives of either. Every image is decoded and hashed here:
 what a folder says of its images is compared, never believed.
 """

@@ -47,7 +47,7 @@ Progress = Callable[[int, int], None]
 
 
 def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
-    """Return the manifest byte for byte as it is hashed (docs/producer.md)."""
+    """Return the manifest byte for byte as it is hashed (docs/batch-folder.md)."""
     objects = [
         {"media_type": image.media_type, "name": image.file_hash.hex(), "size": image.size_bytes}
         for image in images

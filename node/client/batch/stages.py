@@ -1,6 +1,6 @@
 """Stage records as a batch brings them: payloads whose references are not statement ids yet.
 
-Owns the reading of the list (docs/producer.md, "Batch folder") and the step from a record to a payload once the
+Owns the reading of the list (docs/batch-folder.md) and the step from a record to a payload once the
 statements before it are signed.
 """
 
@@ -140,7 +140,7 @@ def _read(item: Any, where: str) -> StageDraft:
         ) from error
     except (KeyError, TypeError, ValueError) as error:
         raise BatchRejected(
-            where, expected="a stage record (docs/producer.md)", got=f"{error!r}"[:120]
+            where, expected="a stage record (docs/batch-folder.md)", got=f"{error!r}"[:120]
         ) from error
     return draft
 
