@@ -59,7 +59,10 @@ def export_networks(probe: Probe, painter: Painter, folder: Path) -> None:
 def export_backdrops(probe: Probe, folder: Path, *, count: int = BACKDROPS) -> None:
     """Write images of the embedded generator, with their steering values and without their faces."""
     renderer = Renderer(open_generator(None)[0], seed=bytes(32), device=open_device("cpu", bf16=False))
-    images = np.stack([image for _, image in renderer.render(range(count))])
+    images = np.stack([image for _, image in renderer.render(range(2 * count))])
+    # The generator's failures have green or magenta patches, which the half with the least of them is free of.
+    tint = np.abs(images @ np.array([1.0, -2.0, 1.0]))
+    images = images[np.quantile(tint, 0.95, axis=(1, 2)).argsort()[:count]]
     crops = np.stack([enlarged(image) for image in images])
     values = estimate(probe, crops)
     values[:, TONE] = measure_tone(crops)

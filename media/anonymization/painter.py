@@ -50,6 +50,7 @@ CODE_SPREAD: Final = 0.9
 EMPHASIS: Final = {"smile": 1.4, "male": 1.6, "older": 1.5}
 """How far beyond its training range each attribute is asked for. Without that, faces drift to young and neutral."""
 NEAREST_BACKDROPS: Final = 4
+_BACKDROP_COLUMNS: Final = [VALUES.index(name) for name in ("yaw", "red", "green", "blue", "male")]
 _HINT: Final = "name a folder that `facechain train-anonymizer` has finished"
 
 
@@ -112,8 +113,9 @@ class FacePainter:
         crops = np.empty((len(values), SIDE, SIDE, 3), dtype=np.uint8)
         offered = scaled(self._backdrop_values)
         for crop, row in zip(crops, values, strict=True):
-            chosen = rng.choice(np.linalg.norm(offered - scaled(row), axis=1).argsort()[:NEAREST_BACKDROPS])
-            gain = (row[SKIN] + 1) / (self._backdrop_values[chosen, SKIN] + 1)
+            distances = np.linalg.norm((offered - scaled(row))[:, _BACKDROP_COLUMNS], axis=1)
+            chosen = rng.choice(distances.argsort()[:NEAREST_BACKDROPS])
+            gain = (row[SKIN].mean() + 1) / (self._backdrop_values[chosen, SKIN].mean() + 1)
             crop[:] = np.clip(enlarged(self._backdrops[chosen]) * gain, 0, 255)
         return self.paint(crops, values, rng=rng)
 
