@@ -14,10 +14,10 @@ from ...consensus.audit.content import REPLACED_FACES_DETAIL
 from ...consensus.base.hashing import HASH_BYTES
 from ..errors import FileRejected, MarkError
 from ..marks.model import Model
+from ..marks.replaced_faces import FORMAT
+from ..marks.replaced_faces import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
 
-RECORD_FILE: Final = "anonymization.json"
 SHEET_FILE: Final = "contact-sheet.html"
-FORMAT: Final = "facechain-anonymization-1"
 RECORD_BYTES_MAX: Final = 2**28
 MODEL_NAME: Final = "facechain face replacement"
 

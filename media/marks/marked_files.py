@@ -12,7 +12,7 @@ import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 from ..errors import TargetExistsError
@@ -22,6 +22,7 @@ from ..files.source import read_path
 from ..files.writing import write_atomically
 from ..watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
 from .marker import Marker
+from .replaced_faces import RECORD_FILE, record_above, refusal
 
 MARKED_GROWTH_MAX: Final = 2
 """A copy has a manifest more than its image, and is re-encoded if it has a watermark."""
@@ -68,7 +69,7 @@ def mark_files(
 ) -> MarkReport:
     """Write a marked copy of each image below `out`. An image that fails does not stop the others.
 
-    No file is replaced, and a copy that an earlier call wrote is not signed again.
+    No file is replaced, and a copy that an earlier call wrote is not signed again. Results of `anonymize` are refused.
 
     Args:
         paths: images, folders and zip archives. Links to files in a folder are followed.
@@ -80,18 +81,35 @@ def mark_files(
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
-    with open_images(map(Path, paths), skip=Path(out), follow_links=True, on_left_out=on_left_out) as images:
+    others: dict[Path, frozenset[str]] = {}
+
+    def keep(left_out: LeftOut) -> None:
+        others[left_out.path] = frozenset(left_out.others)
+        if on_left_out is not None:
+            on_left_out(left_out)
+
+    with open_images(map(Path, paths), skip=Path(out), follow_links=True, on_left_out=keep) as images:
         output = _Output(Path(out), marker, watermark=watermark)
         output.draw_numbers([image.output_name for image in images])
         for number, image in enumerate(images, 1):
             on_progress("mark", number, len(images))
             try:
+                _check_not_anonymized(image, others.get(image.given, frozenset()))
                 files.append(output.write(image))
             except Exception as error:
                 if not callable(getattr(error, "diagnostics", None)):
                     raise
                 failed.append(FailedFile(source=image.name, error=error))
     return MarkReport(files=tuple(files), failed=tuple(failed))
+
+
+def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
+    """Refuse an image in a folder of anonymised photographs. `others`: the other files of its folder or archive."""
+    is_packed = bool(image.inside) and image.given.is_file()
+    path = image.given if is_packed else image.given / image.inside
+    records = (str(folder / RECORD_FILE) for folder in PurePosixPath(image.inside).parents)
+    if (is_packed and not others.isdisjoint(records)) or record_above(path):
+        raise refusal(f"{RECORD_FILE} in its folder shows that it is an anonymised photograph")
 
 
 class _Output:

@@ -21,11 +21,12 @@ from ..pixels.image import Pixels, decode_image
 from ..pixels.perceptual import perceptual_hash
 from ..reencoding.written import Written
 from ..watermark.reading import read_in_file
-from .manifest import EARLIER, LOOK, SEED, UNMARKED, Origin, define_manifest, describe_registration
+from .manifest import CONTENT, EARLIER, LOOK, SEED, UNMARKED, Origin, define_manifest, describe_registration
 from .manifest_store import ACTIONS, REGISTRATION, maps_in
 from .model import Model
 from .new_file import Encoding, write_new_file
 from .prompts import PromptRemoval
+from .replaced_faces import refusal
 from .signing import Signer
 from .source_field import SourceType, choose_source, with_source
 from .stores import Store, open_context, read_store
@@ -106,6 +107,8 @@ class Marker:
         present = read_in_file(data, pixels, self._watermarks.read)
         earlier = read_store(data, self._context)
         if earlier:
+            if not self._origin.has_replaced_faces and CONTENT in next(earlier.says(REGISTRATION), {}):
+                raise refusal("it is already marked as a photograph with replaced faces")
             registration = self._describe(data, pixels, watermark or present)
             if self._is_own(earlier, registration, is_marked=True) and self._obeys(data, earlier, source):
                 return MarkedFile.of(data, (), pixels, registration)

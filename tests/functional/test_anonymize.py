@@ -139,3 +139,21 @@ def test_a_result_stays_private_however_it_is_submitted(
     for folder in (tmp_path / "all", tmp_path / "moved"):
         (folder / "original.png").write_bytes(PHOTO)
         assert "among other images" in failure(capsys, *submit(folder))[1]
+
+
+def test_mark_refuses_results_and_names_the_option_that_marks_them(photos, tmp_path, capsys: Capture) -> None:
+    out = tmp_path / "all" / "out"
+    anonymize_files(photos, out, DETECTOR)
+    with marking.marker() as marker:
+        anonymize_files(photos, tmp_path / "marked", DETECTOR, marker=marker)
+    moved = shutil.copy(tmp_path / "marked" / "party.png", tmp_path / "moved.png")
+    (tmp_path / "link.png").symlink_to(out / "party.png")
+    archive = shutil.make_archive(str(tmp_path / "packed"), "zip", tmp_path / "all")
+    output(capsys, "certificate", "new", "Example GmbH")
+    for given in (out, out.parent, out / "party.png", tmp_path / "link.png", archive, moved):
+        assert run(["mark", str(given), "--out", str(tmp_path / "copies")]) == 3
+        assert "anonymize --mark" in capsys.readouterr().err
+    assert not list((tmp_path / "copies").rglob("*.png"))
+
+    (photos / "anonymization.json").write_text('{"by": "another program"}')
+    assert len(output(capsys, "mark", str(photos), "--out", str(tmp_path / "copies"))) == 2
