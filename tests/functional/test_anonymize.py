@@ -14,6 +14,8 @@ from facechain.cli.main import run
 from facechain.media.anonymization import anonymize_files
 from facechain.media.pixels.image import decode_image, pixel_hash
 from facechain.media.pixels.perceptual import perceptual_hash
+from facechain.node.client.batch.folder import read_images
+from facechain.node.client.batch.source import BatchRejected
 from support import marking
 from support.api_thread import ApiThread
 from support.commands import Capture, failure, output
@@ -157,3 +159,25 @@ def test_mark_refuses_results_and_names_the_option_that_marks_them(photos, tmp_p
 
     (photos / "anonymization.json").write_text('{"by": "another program"}')
     assert len(output(capsys, "mark", str(photos), "--out", str(tmp_path / "copies"))) == 2
+
+
+def test_a_result_that_the_record_does_not_list_is_not_published(
+    node: ApiThread, photos, tmp_path, capsys: Capture
+) -> None:
+    (tmp_path / "all").mkdir()
+    shutil.move(photos, tmp_path / "all")
+    anonymize_files(tmp_path / "all", tmp_path / "out", DETECTOR)
+    folder = tmp_path / "out" / "photos"
+    (folder / "view.png").unlink()
+    (folder / "party.png").write_bytes(file_of(scene(400, 300)))  # as if edited by hand
+    for batch in (folder, folder / "party.png"):
+        assert "changed afterwards" in failure(capsys, *submit(batch, "--dry-run"))[1]
+
+
+def test_results_that_a_program_lists_stay_private(photos, tmp_path) -> None:
+    anonymize_files(photos, tmp_path / "out", DETECTOR)
+    result = tmp_path / "out" / "party.png"
+    assert not read_images([result]).public
+    for other in (photos / "party.png", PHOTO):
+        with pytest.raises(BatchRejected, match="among other images"):
+            read_images([result, other])

@@ -6,14 +6,14 @@ known by the record in their folder, or else by their manifests.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from ....consensus.audit.content import REPLACED_FACES_DETAIL
 from ....media.anonymization.record import MODEL_NAME, RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, Record
 from ....media.files.source import Source, read_path
+from ....media.marks.replaced_faces import record_above
+from .listed import ListedImages
 from .plain import PlainImages
 from .source import BatchRejected
 from .stages import StageDraft, model_stage
@@ -45,14 +45,10 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
 
 
 def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
-    """Return the record among the files, or that of a folder above them which lists one of the images."""
+    """Return the record among the files, or that of a folder above them."""
     inside = [name for name in source.names if name.rpartition("/")[2] == RECORD_FILE]
     if not inside:
-        hashes = {image.file_hash for image in found.images}
-        listing = (
-            item for item in _records_above(path) if any(e.file_hash in hashes for e in item.images.values())
-        )
-        return next(listing, None)
+        return _record_above(path, source)
     name, folder = inside[0], inside[0].removesuffix(RECORD_FILE)
     if len(inside) > 1 or not all(image.name.startswith(folder) for image in found.images):
         raise BatchRejected(
@@ -62,14 +58,19 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
     return Record.decode(source.read(name, max_bytes=RECORD_BYTES_MAX), source.describe(name), BatchRejected)
 
 
-def _records_above(path: Path) -> Iterator[Record]:
-    for folder in path.resolve().parents if path.exists() else ():
-        file = folder / RECORD_FILE
-        with suppress(BatchRejected, OSError):  # another program's file of this name
-            if file.is_file():
-                yield Record.decode(
-                    read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected
-                )
+def _record_above(path: Path, source: Source) -> Record | None:
+    """Return the record of the folder of results in which a batch lies, or all files of a list."""
+    given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
+    files = {record_above(item) if isinstance(item, Path) else None for item in given}
+    if len(files) > 1:
+        raise BatchRejected(
+            "the list has anonymised photographs among other images",
+            advice="submit each folder of results by itself",
+        )
+    file = next(iter(files), None)
+    if file is None:
+        return None
+    return Record.decode(read_path(str(file), RECORD_BYTES_MAX, BatchRejected), str(file), BatchRejected)
 
 
 def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
