@@ -127,7 +127,7 @@ class Demonstration:
                     "the nodes are still running; stop them with: facechain testnet down --dir "
                     f"{self.network.record.root}"
                 )
-                say(f"the faces and the contact sheet are in {self.root}")
+                say(f"the demo's files are in {self.root}")
                 return
             if self._network is not None:
                 self.network.stop()

@@ -348,8 +348,8 @@ def _check_options(
 def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
     if reference.faces is None:
         say(
-            "no --reference is given, so the faces are not compared with real people: the batch will say "
-            "'filter: none'"
+            "no --reference is given, so the faces are not compared with real people: the batch will name no "
+            "release filter"
         )
         return None
     from ...gan.batch.references import calibrate_filter

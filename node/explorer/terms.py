@@ -26,7 +26,7 @@ TERMS: Final[Mapping[str, str]] = MappingProxyType(
             "The number from which the model generated this image. With the batch's seed, the image can "
             "be generated again."
         ),
-        "middle": "The image whose perceptual hash has most in common with the others of its cluster.",
+        "most typical image": "The image whose perceptual hash has most in common with the others of its cluster.",
         "mining": "Searching for the number that completes a block. It limits how fast blocks come; nobody is paid for it.",
         "perceptual hash": "A fingerprint of 256 bits that stays nearly the same when an image is resized or re-encoded.",
         "photograph with replaced faces": "A camera took this image, and the faces in it were replaced with synthetic ones. "

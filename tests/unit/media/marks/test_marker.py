@@ -172,7 +172,7 @@ def test_a_command_signs_and_one_with_another_key_is_refused(tmp_path: Path) -> 
 
 def test_a_command_that_fails_is_named_with_its_words() -> None:
     for command, words in (
-        ([sys.executable, "-Ic", "exit('no such slot')"], "ended with 1: got no such slot"),
+        ([sys.executable, "-Ic", "exit('no such slot')"], "failed with exit code 1: got no such slot"),
         (["/no/such/program"], "No such file"),
     ):
         with marker(command=command) as mark, pytest.raises(MarkError, match=words):
