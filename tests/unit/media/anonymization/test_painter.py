@@ -1,5 +1,6 @@
 """The shipped face painter: what of a real face reaches its output, and whether it follows the steering values."""
 
+import json
 import shutil
 import subprocess
 import sys
@@ -97,6 +98,10 @@ def test_faces_follow_the_steering_values(painter, name, low, high):
         for value in (low, high)
     )
     assert second - first > 0.6 * (high - low)
+
+
+def test_the_shipped_record_is_that_of_the_shipped_model(painter):
+    assert json.loads((SHIPPED_MODEL / "training.json").read_text())["model_digest"] == painter.digest
 
 
 def test_threads_may_share_a_painter(painter, crops):
