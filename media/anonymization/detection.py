@@ -29,6 +29,10 @@ LARGE_PIXELS: Final = 4_000_000
 TILE: Final = 1_024
 OVERLAP: Final = 128
 """Large images are searched in tiles. A face that is wider than their overlap is found at the next scale."""
+DIAGONAL_SIDE: Final = 0.48
+"""Of the largest view that is turned by 45 degrees, as a share of the image's mean side: about a third of the scale."""
+DIAGONAL: Final = 0.6
+"""The confidence from which a detection in such a view counts."""
 
 CLEAR: Final = 0.9
 """A confidence that faces reach only when they are upright for the network."""
@@ -189,7 +193,7 @@ class FaceSearch:
         return faces
 
     def _candidates(self, image: Array) -> list[_Candidate]:
-        """Search all scales in four orientations.
+        """Search all scales in four orientations, and small scales for heads tilted by 45 degrees to either side.
 
         The turned views at full size take most of the time, and add only faces below 20 pixels. They are left out for a
         large image, and for one that has a clear upright face.
@@ -198,7 +202,9 @@ class FaceSearch:
         found = [item for scale in scales for item in self._search(*scale, (0,))]
         is_plain = image.size > 3 * LARGE_PIXELS or any(item.confidence >= CLEAR for item in found)
         turned = smaller if is_plain and smaller else (full, *smaller)
-        return found + [item for scale in turned for item in self._search(*scale, (2, 1, 3))]
+        found += [item for scale in turned for item in self._search(*scale, (2, 1, 3))]
+        tilted = (item for scale in _diagonal_scales(image) for item in self._search(*scale, (0, 1)))
+        return found + [item for item in tilted if item.confidence >= DIAGONAL]
 
     def _search(self, level: Array, in_image: Placement, turns: Sequence[int]) -> Iterator[_Candidate]:
         height, width = level.shape[:2]
@@ -262,6 +268,17 @@ def _scales(image: Array) -> Iterator[tuple[Array, Placement]]:
     margin = min(level.shape[:2]) // 10
     framed = cv2.copyMakeBorder(level, margin, margin, margin, margin, cv2.BORDER_CONSTANT)
     yield framed, Placement(origin=(step - 1) / 2 * (1 + 1j), step=step).padded(margin)
+
+
+def _diagonal_scales(image: Array) -> Iterator[tuple[Array, Placement]]:
+    """Yield ever smaller versions of an image turned by 45 degrees, each with its placement in it."""
+    height, width = image.shape[:2]
+    side = round(DIAGONAL_SIDE * math.sqrt(width * height))
+    while side >= SIDE + SIDE // 2:
+        step = cmath.rect((width + height) / math.sqrt(2) / side, -math.pi / 4)
+        view = Placement(origin=complex(width, height) / 2 - step * side / 2 * (1 + 1j), step=step)
+        yield view.cut(image, side), view
+        side //= 3
 
 
 def _tile_starts(length: int) -> range:

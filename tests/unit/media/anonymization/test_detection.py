@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import cv2
 import numpy as np
 import pytest
 
@@ -29,6 +30,19 @@ def test_a_face_is_found_once_whatever_its_size_and_orientation(size, quarters):
 def test_turned_faces_beside_an_upright_one_are_found():
     faces = [(20 + 90 * quarters, 100, 48, quarters) for quarters in range(4)]
     assert len(DETECTOR.find(scene(400, 300, *faces))) == 4
+
+
+@pytest.mark.parametrize("degrees", [45, -45])
+def test_a_face_tilted_between_two_orientations_is_found(degrees):
+    def upright_only(image):
+        rows = drawn_faces(image)
+        return rows[rows[:, 2] < 0.85 * rows[:, 3]]
+
+    turn = cv2.getRotationMatrix2D((200, 150), degrees, 1)
+    image = cv2.warpAffine(scene(400, 300, (164, 102, 96)), turn, (400, 300))
+    (face,) = FaceSearch(upright_only, name="").find(image)
+    assert np.angle(face.placement.step, deg=True) == pytest.approx(-degrees, abs=5)
+    assert contains(face.box, 200, 150)
 
 
 def test_a_small_turned_face_is_searched_at_full_size():
