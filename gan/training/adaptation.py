@@ -50,7 +50,7 @@ class _BoundedFeatures(nn.Module):
 
     def fit(self, generated: Tensor) -> None:
         """Take centre, scale and axes from images of the starting generator."""
-        features = torch.cat([self.network(part) for part in generated.split(IMAGES_AT_ONCE)])
+        features = torch.cat([self.network(part) for part in torch.split(generated, IMAGES_AT_ONCE)])
         self.space = RealMoments.of(features, axes_max=AXES)
         lengths = [part.square().sum(dim=1).mean().sqrt() for part in self._vectors(features)]
         self.radii = torch.stack(lengths).clamp_min(LEAST)
@@ -106,7 +106,7 @@ class AdaptingTrainer(MatchingTrainer):
         count = max(IMAGES_PER_AXIS, min(COVARIANCE_IMAGES, config.total_images))
         latents = torch.randn(count, config.generator.latent_dimension, generator=draw)
         fake = torch.cat(
-            [self.generator(part) for part in latents.to(self.device.torch_device).split(config.batch)]
+            [self.generator(part) for part in torch.split(latents.to(self.device.torch_device), config.batch)]
         )
         self._features.fit(fake)
         weights, records = self._weights()
@@ -119,7 +119,7 @@ class AdaptingTrainer(MatchingTrainer):
         dimension, count = self._features.space.axes.shape
         total = weights.new_zeros(dimension + count + count**2)
         for images, weight in zip(
-            self._images.split(IMAGES_AT_ONCE), weights.split(IMAGES_AT_ONCE), strict=True
+            torch.split(self._images, IMAGES_AT_ONCE), torch.split(weights, IMAGES_AT_ONCE), strict=True
         ):
             vectors = (
                 self._features(images / HALF_RANGE - 1.0).cpu().double().split([dimension, count], dim=1)
