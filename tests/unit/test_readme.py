@@ -3,7 +3,10 @@
 import re
 from pathlib import Path
 
+import click
+
 from facechain.cli.errors import ExitCode
+from facechain.cli.main import COMMANDS, load
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -17,6 +20,18 @@ def test_the_name_is_told_apart() -> None:
 def test_every_exit_code_is_documented() -> None:
     page = (ROOT / "docs" / "exit-codes.md").read_text(encoding="utf-8")
     assert [int(code) for code in re.findall(r"^\| (\d+) \| ", page, re.MULTILINE)] == list(ExitCode)
+
+
+def test_the_commands_in_the_readme_have_the_options_that_it_shows() -> None:
+    lines = re.findall(r"^    facechain ([^#\n]+)", README, re.MULTILINE)
+    assert lines
+    for line in lines:
+        first, *words = line.split()
+        command = load(COMMANDS[first])
+        while isinstance(command, click.Group):
+            command = command.commands[words.pop(0)]
+        known = {name for option in command.params for name in (*option.opts, *option.secondary_opts)}
+        assert {word for word in words if word.startswith("--")} <= known, line
 
 
 def test_the_readme_is_short() -> None:
