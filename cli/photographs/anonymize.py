@@ -180,7 +180,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
 
 def _outcome(file: AnonymizedFile) -> str:
     replaced = sum(face.is_replaced for face in file.faces)
-    counts = ((replaced, "replaced"), (len(file.faces) - replaced, "filled"))
+    counts = ((replaced, "replaced"), (len(file.faces) - replaced, "covered with grey"))
     return ", ".join(f"{_counted(count, 'face')} {how}" for count, how in counts if count) or "no face found"
 
 

@@ -5,9 +5,11 @@ Owns words and layout. It decides nothing.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from ...consensus.audit.content import REPLACED_FACES, claimed_as
 from ...consensus.audit.privacy_claims import epsilon_warning
 from ...media.verdict.wording import sentence, short, short_hashes
 from ...node.client.auditing.audit import Audit, Claim, Result
@@ -33,12 +35,25 @@ HEADLINES: Final = {
 }
 """For an audit without a judgement."""
 
+_VERIFIED: Final = re.compile(
+    f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
+)
+
 
 def headline(audit: Audit) -> str:
     """Return the one sentence that matters."""
     if audit.judgement is None:
         return HEADLINES[audit.result]
     return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
+
+
+def plain_headline(text: str) -> str:
+    """Return a headline for people. That of a verified image has a released wording, which JSON and CSV keep."""
+    found = _VERIFIED.match(text)
+    if found is None:
+        return text
+    claim = claimed_as(has_replaced_faces=found["claim"] == REPLACED_FACES)
+    return f"registered as {claim}{found['reproduced'] or ''}{text[found.end() :]}"
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
@@ -186,7 +201,11 @@ def _is_covered(story: Story) -> bool:
 
 def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
     """Return an audit for people; `trust_option` names the network that counts in the command at hand."""
-    lines = [f"{audit.result.value.upper().replace('-', ' ')}: {headline(audit)}"]
+    first = plain_headline(headline(audit))
+    if audit.primary is not None and audit.primary.story is not None:
+        original = audit.primary.story.record.pixel_hash.hex()
+        first = first.replace(f"registered image {original}", f"registered image {short(original)}")
+    lines = [f"{audit.result.value.upper().replace('-', ' ')}: {first}"]
     if audit.result is Result.VERIFIED:
         lines.append(
             "The ledger proves who made this claim and when. It does not prove that the claim is true."
@@ -360,7 +379,7 @@ def _stage_facts(stage: Stage) -> str:
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)
     name = model_label(stage.name, version_in(stage))
-    details = [f"{key} {value}" for key, value in stage.details if key != VERSION_DETAIL]
+    details = [f"{key} {short_hashes(value)}" for key, value in stage.details if key != VERSION_DETAIL]
     if stage.stage_type is StageType.TRAINING and not stage.inputs and any(stage.artifact):
         details.insert(0, f"weights {stage.artifact.hex()}")
     return f"{name} ({', '.join(details)})" if details else name

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from ...node.client.base.errors import ExitCode
-from .audit import audit_json, headline
+from .audit import audit_json, headline, plain_headline
 
 if TYPE_CHECKING:
     from ...node.client.auditing.many import Audited
@@ -72,7 +72,7 @@ def shown(name: str) -> str:
 def text_line(item: Audited) -> str:
     """Return an answer for people."""
     row = row_of(item)
-    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {_headline(item)}"
+    return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}"
 
 
 def json_line(item: Audited) -> str:

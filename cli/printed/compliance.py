@@ -21,8 +21,14 @@ def compliance_lines(report: Compliance) -> list[str]:
         lines.append(
             f"{row.number:{len(INDENT)}}{name:{width}}  {row.state}{', trial only' * bool(row.trial)}"
         )
-        lines += [line for text in (row.by, row.trial, row.command) for line in _wrapped(text, INDENT)]
+        lines += [
+            line for text in (row.by, row.trial, _command(row.command)) for line in _wrapped(text, INDENT)
+        ]
     return lines
+
+
+def _command(command: str) -> str:
+    return f"In a checkout of facechain's source: {command}" if command.startswith("make ") else command
 
 
 def _wrapped(text: str, indent: str) -> list[str]:

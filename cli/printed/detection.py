@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from ...media.verdict.wording import sentence, short_hashes
 from ..common.output import columns
-from .audit import comparison_lines
+from .audit import comparison_lines, plain_headline
 from .audit_rows import UNREADABLE, Row, shown, summary
 
 if TYPE_CHECKING:
@@ -32,7 +32,8 @@ def detection_lines(item: Detected) -> list[str]:
     if found.match is not None and found.match.comparison is not None:
         lines += map(sentence, comparison_lines(found.match.comparison))
     rows = [
-        (signal.layer.label, signal.sure or "", short_hashes(shown(signal.text))) for signal in found.layers
+        (signal.layer.label, signal.sure or "", short_hashes(shown(plain_headline(signal.text))))
+        for signal in found.layers
     ]
     omitted = (
         ["", "Not checked:", *(f"  {shown(text)}" for text in found.not_checked)] if found.not_checked else []

@@ -282,7 +282,7 @@ def produce(
         receipt = submit_batch_folder(out, key=key, target=target, wait=wait, encrypt=asked.encrypt)
     if watermarks and batch.without_watermark:
         say(f"{batch.without_watermark} images carry no watermark: their texture is too dense")
-    _report(batch, options.seed, receipt, as_json=as_json)
+    _report(batch, options.seed, receipt, has_watermarks=bool(watermarks), as_json=as_json)
 
 
 def _marker(
@@ -311,7 +311,12 @@ def _annotator(device: "Device") -> "Callable[[Path], object]":
 
 
 def _report(
-    batch: "ProducedBatch", seed: bytes, receipt: "SubmissionReceipt | None", *, as_json: bool
+    batch: "ProducedBatch",
+    seed: bytes,
+    receipt: "SubmissionReceipt | None",
+    *,
+    has_watermarks: bool,
+    as_json: bool,
 ) -> None:
     result: dict[str, object] = {
         "batch": str(batch.path),
@@ -324,7 +329,12 @@ def _report(
         "without_watermark": batch.without_watermark,
         "seed": seed.hex(),
     }
-    lines = facts((name.replace("_", " "), text) for name, text in result.items())
+    labels = {"batch": "folder", "filter": "release filter"}
+    lines = facts(
+        (labels.get(name, name.replace("_", " ")), text)
+        for name, text in result.items()
+        if has_watermarks or name != "without_watermark"
+    )
     if receipt is not None:
         result["receipt"] = receipt.to_json()
         lines += ["", *receipt_lines(receipt)]

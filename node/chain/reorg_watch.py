@@ -140,7 +140,7 @@ class ReorgWatch:
             )
         else:
             _log.critical(
-                "a chain that others may follow is refused: it leaves this chain at height %d, %d blocks below the tip; "
+                "refused a fork that other nodes may follow: it branches off at height %d, %d blocks below the tip; "
                 "tip is %s, theirs %s; see docs/troubleshooting.md, 'A refused fork'",
                 fork_height,
                 depth,

@@ -53,7 +53,7 @@ def test_an_audit_reads_well(keeper: ApiThread, tmp_path: Path, capsys: Capture)
     network = keeper.genesis.network_id.hex()
     assert run(["audit", str(path / "images" / "00000002.png"), "--trust-network", network]) == 0
     page = report(capsys)
-    assert page.startswith("VERIFIED: claimed synthetic: registered, verified\n")
+    assert page.startswith("VERIFIED: registered as AI-generated\n")
     for text in ("release filter  none", "no record", f"{network} (trusted)", "provenance"):
         assert text in page
     assert "your own headers" in page
@@ -99,7 +99,7 @@ def test_altered_copies_are_recognised_and_strangers_are_not(
     assert run(["audit", str(tmp_path / "one.png")]) == 2
     page = report(capsys)
     assert page.startswith(
-        f"ALTERED: altered copy of registered image {original.pixel_hash.hex()}, distance "
+        f"ALTERED: altered copy of registered image {original.pixel_hash.hex()[:12]}…, distance "
     )
     assert "the perceptual hash alone matches an unrelated face in about" in page
     (tmp_path / "stranger.png").write_bytes(make_picture(99).data)

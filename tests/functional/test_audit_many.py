@@ -57,7 +57,7 @@ def test_folders_archives_files_and_hashes_have_a_line_each(
     assert found[5]["claims"][0]["story"]["pixel_hash"] == digest
     assert run(["audit", *given]) == 2
     told = capsys.readouterr()
-    assert told.out.startswith(f"VERIFIED  {faces}/00000000.png  claimed synthetic")
+    assert told.out.startswith(f"VERIFIED  {faces}/00000000.png  registered as AI-generated\n")
     assert told.err == f"{faces}: left out: notes.txt\n7 audited: 6 verified, 1 altered\n"
 
 

@@ -126,7 +126,7 @@ async def test_a_heavier_chain_that_is_refused_raises_the_alarm_once(
             assert api.node.chain.tree.tip.hash == kept[-1].hash
         critical = [record.getMessage() for record in caplog.records if record.levelname == "CRITICAL"]
         assert len(critical) == 2
-        assert "leaves this chain at height 0, 2 blocks below the tip" in critical[0]
+        assert "branches off at height 0, 2 blocks below the tip" in critical[0]
 
 
 async def test_a_whole_node_watches_from_its_start(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

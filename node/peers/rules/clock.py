@@ -44,6 +44,6 @@ class ClockOffsets:
             return None
         way = "behind" if offset > 0 else "ahead of"
         return (
-            f"clock: expected at most {self._warn_ms / 1_000:g} s from the clocks of peers, got {abs(offset) / 1_000:g} s "
-            f"{way} the median of {len(self._offsets)}; compare this machine's clock with the right time"
+            f"the time here is {abs(offset) / 1_000:g} s {way} the median of {len(self._offsets)} peers, and should "
+            f"be within {self._warn_ms / 1_000:g} s; check this machine's clock"
         )
