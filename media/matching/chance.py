@@ -1,6 +1,6 @@
 """How often the perceptual hash alone nominates an unrelated image.
 
-Source: ``docs/benchmarks.md``, section "Search".
+Source: ``docs/matching.md``, section "False matches".
 """
 
 from __future__ import annotations

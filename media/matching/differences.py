@@ -1,6 +1,6 @@
 """Where two aligned images differ by more than re-encoding, scaling and a change of colours explain.
 
-The thresholds were chosen on other images than those that docs/benchmarks.md reports on.
+The thresholds were chosen on other images than those that docs/matching.md reports on.
 """
 
 from __future__ import annotations

@@ -42,7 +42,7 @@ MATCH_DISTANCE = 48
 """Greatest distance at which an image is called an altered copy of a registered one.
 
 Chosen from what tests/bench/bench_looks.py measures on 32 x 32 faces of the embedded generator (tables in
-docs/benchmarks.md, section "Looks").
+docs/matching.md, section "Distances of the perceptual hash").
 """
 
 MATCH_PAIRS_MEASURED = 1_999_000

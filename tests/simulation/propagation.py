@@ -332,7 +332,7 @@ def report(nodes: int, passages: Sequence[Passage]) -> dict[str, object]:
 
 
 def row(figures: Mapping[str, object], name: str) -> str:
-    """Return a table row with every figure; docs/benchmarks.md has a selection."""
+    """Return a table row with every figure; docs/network.md has a selection."""
     times = figures["seconds"]
     assert isinstance(times, dict)
     cells = [" / ".join(f"{value:.2f}" for value in quantiles.values()) for quantiles in times.values()]
