@@ -345,6 +345,7 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
 """Old path of a module whose names are in several modules now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
+    "node.api.base.objects": {"FOLDER_MODE": "node.pictures.hashed_files:FOLDER_MODE"},
     "node.explorer.rendering": {"SHORT_CHARACTERS": "media.verdict.wording:SHORT_CHARACTERS"},
     "cli.client": {"NodeClient": "NodeApi"},
     "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},

@@ -450,7 +450,7 @@ def test_a_clock_that_is_an_hour_behind_is_told(world: World) -> None:
             process.send_signal(signal.SIGTERM)
             assert process.wait(SECONDS) == 0
     assert "WARNING" in line
-    assert int(re.findall(r"got (\d+) s", line)[0]) > LIKE_AN_HOUR_SECONDS, line
+    assert int(re.findall(r"but is (\d+) s ahead", line)[0]) > LIKE_AN_HOUR_SECONDS, line
     assert "Traceback" not in (world.root / "output").read_text()
     assert still_there(world)
 

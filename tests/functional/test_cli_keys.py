@@ -132,7 +132,7 @@ def test_passphrases_that_differ_are_asked_for_again(tmp_path: Path) -> None:
     [
         (("key", "show", "nobody"), 1, r"error: key 'nobody' not found: there is no file .*; .*"),
         (("key", "new", "bad/name"), 3, r"error: 'bad/name' is not a valid key name; use .*"),
-        (("key", "new", "alice"), 3, r"error: new passphrase for key alice: expected .*; .*"),
+        (("key", "new", "alice"), 3, r"error: the new passphrase for key alice is needed, .*; .*"),
     ],
 )
 def test_failures_are_one_line_and_a_code(

@@ -73,6 +73,6 @@ def test_a_look_alike_is_not_approved_and_never_shown(named: ApiThread, capsys: 
     other = PRODUCER.public.hex()
     said = output(capsys, *PROPOSE, "submitter", other, "--grant", "--note", "name: EXAMPLE LAB")
     code, line = failure(capsys, "role", "approve", said["id"], "--key", "admin")
-    assert (code, "'EXAMPLE LAB', like 'Example Lab'" in line) == (2, True), line
+    assert (code, "'EXAMPLE LAB' could be confused with 'Example Lab'" in line) == (2, True), line
     entries = output(capsys, "role", "list")["entries"]
     assert {entry["name"] for entry in entries if entry["key"] == other} == {None}

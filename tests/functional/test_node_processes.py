@@ -137,7 +137,7 @@ def test_a_peer_of_another_network_is_one_clear_line(network: NetworkRecord, tmp
         ("listen = 7440\n", ("listen", "expected HOST:PORT", "7440")),
         ("listen = \n", ("is not valid TOML", "line 1")),
         ("minig = true\n", ("'minig'", "did you mean")),
-        ("\x00\xff", ("is not valid TOML",)),
+        ("\x00\xff", ("is not UTF-8 text", "0xff")),
     ],
     ids=["type", "syntax", "unknown", "binary"],
 )

@@ -144,7 +144,7 @@ def test_killed_it_leaves_nothing(root: Path) -> None:
     with start_up(root, "--nodes", "2") as process:
         process.kill()
         _, err = process.communicate(timeout=200)  # ends when nobody is left that could print
-    assert err == f"ended 2 nodes and removed {root}\n"
+    assert err == f"stopped 2 nodes and removed {root}\n"
     assert not root.exists()
     assert processes_of(root) == []
 
@@ -174,7 +174,7 @@ def test_what_another_command_restarted_ends_with_the_foreground(root: Path) -> 
         assert process.stderr.readline() == "node-2 is running again\n"
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=200)
-    assert (process.returncode, err) == (0, f"ended 2 nodes and removed {root}\n")
+    assert (process.returncode, err) == (0, f"stopped 2 nodes and removed {root}\n")
     assert processes_of(root) == []
 
 
@@ -338,7 +338,7 @@ def test_partition_kill_restart_heal(root: Path, tmp_path: Path) -> None:
 
     for arguments, problem in (
         (("partition", "node-1,node-2,node-3"), "at least two groups"),
-        (("partition", "node-1", "node-1"), "node-1 twice"),
+        (("partition", "node-1", "node-1"), "node-1 is named twice"),
         (("kill", "node-7"), "expected a node of node-1, node-2, node-3"),
     ):
         wrong = run_testnet(*arguments, root=root)

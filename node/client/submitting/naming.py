@@ -34,9 +34,7 @@ async def named_note(client: NodeApi, name: str, note: str, *, role: str, subjec
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
         raise UsageError(f"--name applies only to a new role, and this key already has the role {role}")
     if (other := _taken(name, subject, roles, proposals)) is not None:
-        raise UsageError(
-            "option --name", expected="a name that looks like no other", got=f"{name!r}, like {other!r}"
-        )
+        raise UsageError(f"the name {name!r} could be confused with {other!r}", advice="choose another name")
     return found
 
 

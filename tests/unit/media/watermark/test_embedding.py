@@ -20,7 +20,7 @@ def test_a_watermark_is_hardly_there_and_outlasts_a_jpeg_copy(size):
     assert np.mean(change**2) < 255**2 / 10 ** (41.5 / 10)
     assert read(saved_as_jpeg(picture_of(after), 50)).code == CODE
     assert embed(before, CODE) == after
-    with pytest.raises(MarkError, match=f"got {CODE.hex()}"):
+    with pytest.raises(MarkError, match=f"already has a watermark .{CODE.hex()}"):
         embed(after, CODE)
 
 

@@ -239,7 +239,7 @@ def test_a_store_that_was_never_begun_is_migrated_too(tmp_path: Path) -> None:
         put_back(store)
     with LmdbStore.open(tmp_path) as store, store.read() as reader:
         assert reader.get(Table.META, SCHEMA_KEY) == (2).to_bytes(4, "big")
-    with pytest.raises(MaintenanceRefused, match="never begun"):
+    with pytest.raises(MaintenanceRefused, match="has no chain yet"):
         verify_store(tmp_path, Level.OPEN)
 
 
