@@ -92,7 +92,9 @@ constraints: $(BIN)/uv ## take the newest releases into constraints.txt; PACKAGE
 
 bench: $(VENV)/.dev ## measure what docs/benchmarks.md states; BENCH=NAME runs tests/bench/bench_NAME.py alone
 	@$(BENCHES) | while read -r name arguments; do \
-	  echo "== $$name $$arguments" >&2; PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null; \
+	  echo "== $$name $$arguments" >&2; \
+	  if [ "$$name" = mark ]; then $(install_watermark_peer); fi; \
+	  PYTHONPATH=tests $(BIN)/python "tests/bench/bench_$$name.py" $$arguments </dev/null; \
 	done
 
 check-store: $(VENV)/.dev ## kill a process that writes a store KILLS times and check what is left
