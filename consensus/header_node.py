@@ -19,7 +19,7 @@ from .work import block_work
 class HeaderNode:
     """One known header: what fork choice and header checks need of it, and not the header itself.
 
-    A node of a large chain costs 345 to 390 bytes with all it refers to (``docs/benchmarks.md``), so a field
+    A node of a large chain costs 345 to 390 bytes with all it refers to (``bench_startup.py``), so a field
     more is a decision: 12 fields fill 128 bytes, a thirteenth costs 16.
     """
 

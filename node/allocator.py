@@ -2,7 +2,7 @@
 
 Owns three settings of glibc and nothing else. Bodies of many MiB come and go in several threads. By default glibc
 raises the size from which it maps a block of memory of its own to 32 MiB as soon as such blocks are freed, and gives
-each thread an arena: what is freed then stays, in pieces, with the process (docs/benchmarks.md has the figures).
+each thread an arena: what is freed then stays, in pieces, with the process (489 MiB instead of 243 in `bench_node_memory`).
 """
 
 from __future__ import annotations

@@ -130,7 +130,7 @@ CHECKLIST: Final = (
         subject="clustering of 202,599 images, 32 min",
         section="clusters",
         part="clustering",
-        remark="for this run's batch, clustered once more; 202,599 images: docs/benchmarks.md",
+        remark="for this run's batch, clustered once more; 202,599 images: docs/producer.md",
     ),
     Item(
         number="table 5",
