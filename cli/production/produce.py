@@ -243,8 +243,7 @@ def produce(
 ) -> None:
     """Generate, filter, cluster and register a batch of faces.
 
-    The batch is first written to a folder. If the node is down, send that folder later with `facechain submit
-    --batch`.
+    The batch is first written to a folder. If the node is down, send it later with `facechain submit --batch`.
     """
     from ...gan.batch.imagestore import ImageStore
     from ...gan.batch.produce import produce as make_batch

@@ -102,19 +102,23 @@ class _NodeCollector:
         yield from _reorganisations(status["reorganisations"])
         yield from equivocation_families(status["equivocations"])
         yield from peer_families(self._node.peer_control)
-        if self._objects is not None:
-            yield GaugeMetricFamily(
-                f"{PREFIX}_object_bytes", "Bytes of stored images", value=float(self._objects.size_bytes)
-            )
-            yield GaugeMetricFamily(f"{PREFIX}_objects", "Stored images", value=float(self._objects.count))
-            yield GaugeMetricFamily(
-                f"{PREFIX}_objects_fetched",
-                "Of these, images that came from peers",
-                value=float(self._objects.fetched_count),
-            )
-        if uploads := uploads_view(self._objects):
-            for name, about in UPLOAD_GAUGES:
-                yield GaugeMetricFamily(f"{PREFIX}_uploads_{name}", about, value=float(uploads[name]))
+        yield from _stored_images(self._objects)
+
+
+def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
+    if objects is not None:
+        yield GaugeMetricFamily(
+            f"{PREFIX}_object_bytes", "Bytes of stored images", value=float(objects.size_bytes)
+        )
+        yield GaugeMetricFamily(f"{PREFIX}_objects", "Stored images", value=float(objects.count))
+        yield GaugeMetricFamily(
+            f"{PREFIX}_objects_fetched",
+            "Of these, images that came from peers",
+            value=float(objects.fetched_count),
+        )
+    if uploads := uploads_view(objects):
+        for name, about in UPLOAD_GAUGES:
+            yield GaugeMetricFamily(f"{PREFIX}_uploads_{name}", about, value=float(uploads[name]))
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:

@@ -64,6 +64,16 @@ class _Parts:
     courier: Courier
 
 
+def _named_data_dir(data_dir: Path | str | None) -> DataDir:
+    folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
+    if not folder:
+        raise UsageError(
+            "A folder is needed to store registrations until they are sent",
+            advice=f"pass data_dir or set {DATA_DIR_VARIABLE}",
+        )
+    return DataDir(root=Path(folder).expanduser().absolute())
+
+
 class AsyncMarkingClient:
     """Marks and registers images under one key; an asynchronous context manager that any number of tasks may share.
 
@@ -108,12 +118,7 @@ class AsyncMarkingClient:
         Raises:
             UsageError: there is no data directory or no way to sign, or a limit is below 1.
         """
-        folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
-        if not folder:
-            raise UsageError(
-                "A folder is needed to store registrations until they are sent",
-                advice=f"pass data_dir or set {DATA_DIR_VARIABLE}",
-            )
+        self._data_dir = _named_data_dir(data_dir)
         if (certificate_key is None) == (not sign_command):
             raise UsageError("Pass either certificate_key or sign_command")
         if min(backlog_max, backlog_bytes_max, confirmations) < 1:
@@ -124,7 +129,6 @@ class AsyncMarkingClient:
         self._certificate_key = certificate_key
         self._sign_command = sign_command
         self._time_stamp_url = time_stamp_url
-        self._data_dir = DataDir(root=Path(folder).expanduser().absolute())
         self._token = token
         self._network = network
         self._keep_references = keep_references
