@@ -3,6 +3,8 @@
 surface.json    the commands, options, routes, settings and Python names that it offered
 data.tar.xz     what it stored
 expected.json   what it answered about that data; `check.py` describes the format
+paths.json      if surface.json has only the declared API: every module with its public top-level names. Under
+                `removed` are the internal ones that were deleted since, each with the reason
 """
 
 import json

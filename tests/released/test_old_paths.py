@@ -12,9 +12,25 @@ import pytest
 
 from facechain.old_paths import DISSOLVED, FOLDERS, MOVED, PARTED, RENAMED, new_path
 from released.records import RELEASES, read_record
+from released.surface.losses import GROUPS
+from released.surface.modules import compare_modules
 
 ROOT = Path(__file__).parents[2]
+
+
+def internal_paths(release: str) -> dict[str, dict[str, None]]:
+    """Return the modules and names in a release's `paths.json` that were not removed, in the form of a surface."""
+    record = read_record(release, "paths.json")
+    removed = record["removed"]
+    return {
+        f"facechain.{path}": {name: None for name in names.split() if f"{path}.{name}" not in removed}
+        for path, names in record["modules"].items()
+        if path not in removed
+    }
+
+
 SURFACES = [read_record(release, "surface.json")["modules"] for release in RELEASES]
+SURFACES.append(internal_paths("4f1e3ac"))
 RECORDED = {path.removeprefix("facechain.") for modules in SURFACES for path in modules} - {"facechain"}
 
 
@@ -30,6 +46,14 @@ def test_every_recorded_path_leads_to_a_module() -> None:
     ] == []
 
 
+def test_internal_modules_and_names_of_4f1e3ac_keep_their_paths() -> None:
+    losses = {group: [] for group in GROUPS}
+    compare_modules(internal_paths("4f1e3ac"), losses)
+    assert losses["modules"] + losses["names"] == [], (
+        "Add a row to moves.py for what was moved or renamed. List what was deleted under `removed` in paths.json."
+    )
+
+
 def test_the_table_leads_to_modules_and_hides_none() -> None:
     parts = [part for parts in PARTED.values() for part in parts]
     assert [path for path in (*MOVED.values(), *FOLDERS.values(), *parts) if not lies_at(path)] == []
@@ -39,7 +63,7 @@ def test_the_table_leads_to_modules_and_hides_none() -> None:
 def test_names_of_a_module_that_became_a_folder_are_not_those_of_its_files() -> None:
     for path in FOLDERS:
         files = {file.stem for file in (ROOT / path.replace(".", "/")).glob("*.py")}
-        assert all(files.isdisjoint(modules[f"facechain.{path}"]) for modules in SURFACES), path
+        assert all(files.isdisjoint(modules.get(f"facechain.{path}", ())) for modules in SURFACES), path
 
 
 @pytest.mark.parametrize(

@@ -31,8 +31,8 @@ def test_every_recorded_answer_is_given(environment: Path, release: str) -> None
     assert [step["name"] for steps in tracks for step in steps if step["name"] not in done.stdout] == []
 
 
-def test_both_releases_have_a_record() -> None:
-    assert {"7d22a30", "a9bab1c"} <= set(RELEASES)
+def test_every_release_has_a_record() -> None:
+    assert {"7d22a30", "a9bab1c", "4f1e3ac"} <= set(RELEASES)
 
 
 def test_an_answer_may_have_more_fields() -> None:

@@ -8,21 +8,56 @@ from pathlib import Path
 import pytest
 
 from released.records import RELEASES
+from released.surface.declared import compare_types, read_declared
 from released.surface.losses import GROUPS
 
+MARKS = ["facechain.media.marks"]
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_nothing_is_gone_or_narrower(environment: Path, release: str) -> None:
-    # In a process of its own, since every module is imported.
+
+@pytest.fixture(scope="module")
+def comparisons(environment: Path) -> dict[str, dict]:
+    """Compare with every release in one process of the environment that is checked."""
+    files = {release: str(folder / "surface.json") for release, folder in RELEASES.items()}
     done = subprocess.run(
-        [environment / "bin" / "python", "-m", "released.surface", RELEASES[release] / "surface.json"],
+        [environment / "bin" / "python", "-m", "released.surface", *files.values()],
         env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[1])},
         capture_output=True,
         text=True,
         check=False,
     )
     assert done.stdout, done.stderr
-    compared = json.loads(done.stdout)
+    results = json.loads(done.stdout)
+    return {release: results[file] for release, file in files.items()}
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_nothing_is_gone_or_narrower(comparisons: dict[str, dict], release: str) -> None:
+    compared = comparisons[release]
     assert compared["losses"] == {group: [] for group in GROUPS}
     if compared["not_compared"]:
         pytest.skip(f"not installed: {', '.join(compared['not_compared'])}")
+
+
+def type_losses(recorded: dict) -> list[str]:
+    losses = {group: [] for group in GROUPS}
+    compare_types(recorded, MARKS, losses)
+    return [text for texts in losses.values() for text in texts]
+
+
+def test_a_type_may_be_renamed() -> None:
+    _, types = read_declared(MARKS)
+    assert types
+    assert type_losses({f"Old{name}": members for name, members in types.items()}) == []
+
+
+def test_a_type_may_not_lose_a_member() -> None:
+    name, members = next(iter(read_declared(MARKS)[1].items()))
+    wider = {**members, "colour": None}
+    assert type_losses({name: wider}) == [f"type {name}.colour: gone"]
+    assert type_losses({"Renamed": wider}) == ["type Renamed: gone"]
+
+
+def test_a_method_of_a_type_may_not_lose_a_parameter() -> None:
+    _, types = read_declared(MARKS)
+    name, method = next((name, key) for name in types for key, text in types[name].items() if text == "()")
+    assert type_losses({name: {method: "(colour)"}}) == [f"type {name}.{method}, colour: gone"]

@@ -1,7 +1,7 @@
 """What programs and scripts can rely on in the facechain that is installed, and what it lacks of an earlier release.
 
-    python -m released.surface FILE            compare the installed version with a file; prints JSON
-    python -m released.surface --write FILE    write the surface of the installed version
+    python -m released.surface FILE...                    compare the installed version with records; prints JSON
+    python -m released.surface --write FILE PACKAGE...    record the installed version, with the API of these packages
 
 Everything is looked up where it was: what moved counts as there while its old place works. Additions are fine. Losses
 are what is gone or narrower, such as an option that must be given now, a variable that is no longer read, a route that
@@ -25,8 +25,9 @@ from typing import Any
 import click
 
 from released.surface.commands import compare_commands, read_commands
+from released.surface.declared import compare_types, read_declared
 from released.surface.losses import GROUPS, PACKAGE, Entries, Losses
-from released.surface.modules import compare_modules, read_modules
+from released.surface.modules import compare_modules
 from released.surface.routes import compare_routes, read_routes
 from released.surface.settings import compare_config, read_config
 
@@ -36,9 +37,9 @@ def read_exit_codes() -> dict[str, int]:
     return {code.name: int(code) for code in importlib.import_module(f"{PACKAGE}.cli.errors").ExitCode}
 
 
-def read_surface() -> Entries:
+def read_surface(packages: Sequence[str]) -> Entries:
     """Return the surface of the installed version."""
-    modules, skipped = read_modules()
+    modules, types = read_declared(packages)
     return {
         "version": importlib.import_module(PACKAGE).__version__,
         "exit_codes": read_exit_codes(),
@@ -46,7 +47,7 @@ def read_surface() -> Entries:
         "routes": read_routes(),
         "config": read_config(),
         "modules": modules,
-        "skipped": skipped,
+        "types": types,
     }
 
 
@@ -71,7 +72,10 @@ def compare(recorded: Entries) -> tuple[Losses, list[str]]:
             part(recorded[group], losses)
         except Exception as error:  # noqa: BLE001 - the other parts are told all the same
             losses[group].append(f"cannot be read: {type(error).__name__}: {error}")
-    return losses, compare_modules(recorded["modules"], losses)
+    skipped = compare_modules(recorded["modules"], losses)
+    if "types" in recorded:
+        compare_types(recorded["types"], recorded["modules"], losses)
+    return losses, skipped
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -80,13 +84,16 @@ def main(arguments: Sequence[str]) -> int:
     for name in [name for name in os.environ if name.startswith(PACKAGE.upper())]:
         del os.environ[name]
     match arguments:
-        case ["--write", file]:
-            Path(file).write_text(layout(read_surface(), 3) + "\n", "utf-8")
+        case ["--write", file, *packages] if packages:
+            Path(file).write_text(layout(read_surface(packages), 3) + "\n", "utf-8")
             return 0
-        case [file] if not file.startswith("-"):
-            losses, skipped = compare(json.loads(Path(file).read_text("utf-8")))
-            click.echo(json.dumps({"losses": losses, "not_compared": skipped}, indent=1, ensure_ascii=False))
-            return int(any(losses.values()))
+        case [first, *_] if not first.startswith("-"):
+            results = {}
+            for file in arguments:
+                losses, skipped = compare(json.loads(Path(file).read_text("utf-8")))
+                results[file] = {"losses": losses, "not_compared": skipped}
+            click.echo(json.dumps(results, indent=1, ensure_ascii=False))
+            return int(any(any(result["losses"].values()) for result in results.values()))
     click.echo(__doc__, err=True)
     return 3
 

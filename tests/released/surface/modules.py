@@ -2,54 +2,14 @@
 
 from __future__ import annotations
 
-import ast
 import importlib
 import inspect
-import pkgutil
 import sys
 from collections.abc import Iterator
-from types import MethodDescriptorType, ModuleType
 from typing import Any
 
 from released.surface.calls import lost_calls
 from released.surface.losses import PACKAGE, Entries, Losses
-
-
-def read_modules() -> tuple[Entries, dict[str, str]]:
-    """Return the public names of every module, and the modules that want something that is not installed."""
-    found: Entries = {}
-    skipped = {}
-    package = importlib.import_module(PACKAGE)
-    inner = pkgutil.walk_packages(package.__path__, f"{PACKAGE}.", onerror=lambda _: None)
-    for path in (PACKAGE, *(item.name for item in inner if not item.name.endswith("__main__"))):
-        try:
-            module = importlib.import_module(path)
-        except ModuleNotFoundError as error:
-            skipped[path] = str(error.name)
-            continue
-        found[path] = {}
-        for name in public_names(module):
-            found[path][name] = signature(module, name)
-            value = getattr(module, name)
-            if inspect.isclass(value):
-                members = {**vars(value), **getattr(value, "__dataclass_fields__", {})}
-                # Enumerations of numbers copy the methods of int.
-                own = [key for key, item in members.items() if not isinstance(item, MethodDescriptorType)]
-                found[path] |= {f"{name}.{key}": signature(value, key) for key in own if key[0] != "_"}
-    return found, skipped
-
-
-def public_names(module: ModuleType) -> list[str]:
-    """Return the names that a module defines, without those that it imports."""
-    imported = set()
-    statements: list[ast.stmt] = ast.parse(inspect.getsource(module)).body
-    for statement in statements:  # grows on the way
-        if isinstance(statement, ast.If | ast.Try):
-            statements += [*statement.body, *statement.orelse]
-        if isinstance(statement, ast.Import | ast.ImportFrom):
-            imported |= {(alias.asname or alias.name).partition(".")[0] for alias in statement.names}
-    imported |= {name for name, value in vars(module).items() if inspect.ismodule(value)}
-    return [name for name in vars(module) if not name.startswith("_") and name not in imported]
 
 
 def signature(owner: Any, name: str) -> str | None:
