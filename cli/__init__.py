@@ -1,4 +1,5 @@
-"""The `facechain` command: thin commands over `node`, `gan` and `consensus`.
+"""The `facechain` command line, a thin layer over `node`, `gan`, `media` and `consensus`.
 
-Owns options, output and exit codes. Refuses to import anything heavy before the command that needs it runs.
+This package defines options, output and exit codes. Heavy modules are imported inside the commands that need
+them, so that the program starts quickly.
 """

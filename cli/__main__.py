@@ -1,4 +1,4 @@
-"""`python -m facechain.cli`: the command, for whoever knows the interpreter but not where scripts are."""
+"""Entry point for `python -m facechain.cli`, which works even if the `facechain` script is not on PATH."""
 
 from .main import main
 

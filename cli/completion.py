@@ -1,4 +1,4 @@
-"""`facechain completion`: the script with which a shell completes commands, options and file names."""
+"""`facechain completion` prints a script with which a shell completes commands, options and file names."""
 
 from __future__ import annotations
 

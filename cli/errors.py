@@ -1,7 +1,7 @@
-"""The one place that turns what went wrong into one line on stderr and an exit code.
+"""Turns any exception that ends a command into one line on stderr and an exit code.
 
-Owns `report`, which knows every exception by name that does not bring its own exit code. Refuses to import the modules
-that define them: an error of a package that was never loaded cannot have been raised.
+Exceptions without an `exit_code` of their own are looked up by qualified class name, so that this module need
+not import the packages that define them.
 """
 
 import errno
@@ -41,7 +41,7 @@ __all__ = (
 
 
 CommandError = ClientError
-"""A command cannot go on. Commands raise the errors of the client library, whose kinds have their exit codes."""
+"""Base class of the errors that commands raise. Each subclass has its own exit code."""
 
 EXTRAS: Final = {
     "torch": "producer",
@@ -64,7 +64,7 @@ EXTRAS: Final = {
     "opacus": "dp",
     "trustmark": "trustmark",
 }
-"""Which extra installs a module that was not found."""
+"""Maps an optional top-level module to the pip extra that installs it."""
 
 KNOWN: Final = {
     "facechain.consensus.base.errors.ConsensusError": ExitCode.FAILED,
@@ -97,9 +97,9 @@ KNOWN: Final = {
     "builtins.PermissionError": ExitCode.REFUSED,
     "builtins.OSError": ExitCode.REFUSED,
 }
-"""Exit codes of exceptions from elsewhere, by qualified name; the nearest base class that is listed counts.
+"""Exit codes of exceptions that have no `exit_code`, by qualified class name. The nearest listed base class wins.
 
-An exception that is not listed and has `diagnostics()` was raised on purpose: it is a refusal.
+An unlisted exception with a `diagnostics()` method was raised on purpose, and gets `ExitCode.REFUSED`.
 """
 
 ADVICE: Final = {
@@ -117,7 +117,7 @@ ADVICE: Final = {
     errno.EROFS: "choose a writable folder",
     errno.EMFILE: "raise the limit of open files (ulimit -n)",
 }
-"""What to do about an operating system error."""
+"""Advice that is appended to the message of an OSError, by errno."""
 
 
 def report(error: BaseException, *, debug: bool = False) -> ExitCode:
@@ -154,7 +154,7 @@ def _leaves(error: BaseException) -> Iterator[BaseException]:
 
 
 def _known_code(error: BaseException) -> ExitCode | None:
-    """Return the exit code of an exception that has one, its own or by name, else None."""
+    """Return the exit code for an expected kind of error, or None if the error indicates a bug."""
     if isinstance(error, click.ClickException):
         return ExitCode.USAGE
     if isinstance(error, ModuleNotFoundError):

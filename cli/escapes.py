@@ -1,4 +1,7 @@
-"""Makes text safe for a terminal, and wraps it. Names of files and certificates may contain anything."""
+"""Escapes control characters in text for a terminal, and wraps long lines.
+
+Names from files and certificates are untrusted, and could otherwise inject terminal escape sequences.
+"""
 
 import re
 import sys
@@ -6,27 +9,28 @@ import textwrap
 from typing import Final
 
 WIDTH: Final = 100
-"""Text for people is wrapped at this column."""
+"""Human-readable output is wrapped at this column."""
 
 _LAST_COLUMN: Final = re.compile(rf".{{0,{WIDTH // 3}}}  (?=\S)")
 _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, line breaks, overrides of the writing direction, and bytes of file names that are not text."""
+"""Matches control characters, line breaks, bidirectional overrides, and surrogates from undecodable file names."""
 
 
 def escaped(text: str) -> str:
-    """Return text that can neither steer a terminal nor start another line."""
+    """Replace control characters and line breaks with backslash escapes, so that the text is safe to print."""
     return _UNSAFE.sub(lambda found: _written_out(ord(found[0])), text)
 
 
 def escaped_json(text: str) -> str:
-    """Return JSON of the same value, with those characters in JSON's own escapes."""
+    """Replace unsafe characters in JSON text with JSON's Unicode escapes. The decoded value stays the same."""
     return _UNSAFE.sub(lambda found: "\n" if found[0] == "\n" else f"\\u{ord(found[0]):04x}", text)
 
 
 def wrapped(line: str) -> list[str]:
-    """Return a line in parts that fit `WIDTH`; a longer word, such as a path, stays whole.
+    """Escape a line and wrap it to `WIDTH`, without breaking long words such as paths.
 
-    Later parts are indented, in a table to its last column, so that a user's text never begins a line.
+    Continuation lines are indented (in a table row, to its last column), so that untrusted text never starts
+    a line.
     """
     line = escaped(line)
     if len(line) <= WIDTH:

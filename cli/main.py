@@ -1,7 +1,7 @@
-"""Entry point of the `facechain` command: the table of commands and the group that loads them on demand.
+"""Entry point of the `facechain` command, with the table of subcommands and the global options.
 
-Owns `COMMANDS` and the options before the command. Refuses to import a command's module before that command
-is asked for, so that `facechain --help` costs little more than Python and click.
+A subcommand's module is imported only when that subcommand runs, so that `facechain --help` takes little
+longer than starting Python and click.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One row of the command table: section of the help page, module and attribute, one line of help."""
+    """A subcommand's section and summary on the help page, and its import path as `module:attribute`."""
 
     section: str
     target: str
@@ -207,32 +207,32 @@ COMMANDS: Final = {
         summary="Write a page with the paper's tables and figures for a run.",
     ),
 }
-"""Every command by name, in the order of the help page; targets are relative to the package `facechain`."""
+"""All subcommands by name, in the order of the help page. Import paths are relative to the package `facechain`."""
 
 SPELLINGS: Final = {"anonymise": "anonymize"}
-"""Other names of commands, which the help does not list."""
+"""Maps alternative spellings, which the help does not list, to command names."""
 
 
 class LazyGroup(click.Group):
-    """A group whose commands are loaded from `COMMANDS` when they are asked for."""
+    """A click group that imports each subcommand in `COMMANDS` on first use."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """Return the names of the table, in its order."""
+        """Return the command names in the order of the help page."""
         return list(COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import and return the command, or None when the table does not have it."""
+        """Import and return the named command, or return None if there is no such command."""
         entry = COMMANDS.get(cmd_name)
         return load(entry) if entry else None
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Take another spelling for the command itself, so that it reads the same environment variables."""
+        """Replace an alternative spelling with the command's name, so that both read the same environment variables."""
         return super().resolve_command(ctx, [SPELLINGS.get(args[0], args[0]), *args[1:]])
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Return the commands that begin so, without loading any, or else the options."""
+        """Complete a command name without importing any command. If no name matches, complete the options."""
         from click.shell_completion import CompletionItem
 
         found = [
@@ -243,7 +243,7 @@ class LazyGroup(click.Group):
         return found or click.Command.shell_complete(self, ctx, incomplete)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the table, section by section, without loading anything."""
+        """List the commands on the help page, section by section, without importing them."""
         for section in dict.fromkeys(entry.section for entry in COMMANDS.values()):
             rows = [(name, entry.summary) for name, entry in COMMANDS.items() if entry.section == section]
             with formatter.section(section):
@@ -251,7 +251,7 @@ class LazyGroup(click.Group):
 
 
 def load(entry: Entry) -> click.Command:
-    """Import the module of `entry` and return its command."""
+    """Import and return the click command that `entry` names."""
     module, _, attribute = entry.target.partition(":")
     command = getattr(import_module(f"{__package__.rpartition('.')[0]}.{module}"), attribute)
     if not isinstance(command, click.Command):
@@ -259,8 +259,8 @@ def load(entry: Entry) -> click.Command:
     return command
 
 
-def print_version(context: click.Context, _option: click.Parameter, asked: bool) -> None:  # noqa: FBT001 - as click calls it
-    """Print which build this is, and end."""
+def print_version(context: click.Context, _option: click.Parameter, asked: bool) -> None:  # noqa: FBT001 - click's callback signature
+    """Print the version and exit, if `--version` was given."""
     if not asked or context.resilient_parsing:
         return
     from .. import __version__
@@ -311,7 +311,7 @@ def run(arguments: Sequence[str] | None = None) -> int:
     try:
         result = facechain.main(args=given, prog_name="facechain", standalone_mode=False)
     except SystemExit as leaving:
-        if leaving.code == 1:  # so click says that whoever read the output went away; here 1 is "not found"
+        if leaving.code == 1:  # click exits with 1 on a broken pipe, but our code 1 means "not found"
             return ExitCode.BROKEN_PIPE
         return leaving.code if isinstance(leaving.code, int) else int(leaving.code is not None)
     except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - this is the one place that catches all
@@ -320,13 +320,13 @@ def run(arguments: Sequence[str] | None = None) -> int:
 
 
 def main() -> None:
-    """Console script."""
+    """Run the command line and exit with its code. This is the `facechain` console script."""
     code = run()
-    gc.freeze()  # else Python searches all objects for cycles as it ends: a second, once torch is loaded
+    gc.freeze()  # skips the garbage collection at exit, which takes a second once torch is loaded
     sys.exit(code)
 
 
 def _debug_asked(given: Sequence[str]) -> bool:
-    """Return whether --debug stands before the command or FACECHAIN_DEBUG is set."""
+    """Return whether --debug precedes the subcommand or FACECHAIN_DEBUG is set."""
     context = facechain.make_context("facechain", list(given), resilient_parsing=True)
     return bool(context.params.get("debug"))

@@ -1,7 +1,7 @@
-"""facechain: a peer network that keeps the proof that a face is synthetic, unaltered and of known origin.
+"""facechain is a peer-to-peer network that keeps proof that a face is synthetic, unaltered and of known origin.
 
-Owns the name, the version, and the way from old module paths to new ones. Importing it must stay free of cost, so the
-version is looked up when somebody asks for it.
+Importing this package installs the import hook that keeps old module paths working. The import must stay
+fast, so `__version__` is computed on first access.
 """
 
 from typing import TYPE_CHECKING
@@ -10,12 +10,12 @@ from . import old_paths
 
 __version__: str
 
-if not TYPE_CHECKING:  # it would hide mistakes from a type checker
+if not TYPE_CHECKING:  # a module-level __getattr__ would hide misspelt names from type checkers
 
     def __getattr__(name: str) -> str:
         if name != "__version__":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from .version import find_version  # noqa: PLC0415 - few ask
+        from .version import find_version  # noqa: PLC0415 - rarely needed
 
         return find_version()
 

@@ -1,4 +1,4 @@
-"""`python -m facechain`: the command, for whoever knows the interpreter but not where scripts are."""
+"""Entry point for `python -m facechain`, which works even if the `facechain` script is not on PATH."""
 
 from .cli.main import main
 

@@ -1,6 +1,7 @@
-"""Where the modules of earlier releases are now, so that programs which import them by their old paths go on working.
+"""An import hook that keeps the module paths and names of earlier releases working.
 
-It applies the tables in `moves` to the import system. An old path gives the very module that lies at the new one, never a copy.
+The tables in `moves` map old paths to new ones. Importing an old path returns the same module object as the
+new path, never a copy.
 """
 
 import sys
@@ -16,7 +17,7 @@ _ROOT: Final = f"{__package__}."
 
 
 def new_path(path: str) -> str | None:
-    """Return where the module of an old path is, both without `facechain.`; None when it did not move."""
+    """Return the current path of a moved module, or None if it has not moved. Both paths omit `facechain.`."""
     head, tail = path, ""
     while head:
         if head in MOVED:
@@ -27,7 +28,7 @@ def new_path(path: str) -> str | None:
 
 
 def _add_old_names(module: ModuleType) -> None:
-    """Let a module answer to its names in `RENAMED`. They are looked up on use, so they cost no import."""
+    """Give a module a `__getattr__` that resolves its old names in `RENAMED`. Each is imported on first use."""
     old_names = RENAMED.get(module.__name__.removeprefix(_ROOT), {})
     own_lookup = vars(module).get("__getattr__")
 
@@ -35,7 +36,7 @@ def _add_old_names(module: ModuleType) -> None:
         if name in old_names:
             path, _, new = old_names[name].rpartition(":")
             return getattr(import_module(_ROOT + path) if path else module, new)
-        if name == "__all__":  # `import *` asks for it
+        if name == "__all__":  # for `from module import *`
             return [*(own for own in vars(module) if own[0] != "_"), *old_names]
         if own_lookup is not None:
             return own_lookup(name)
@@ -46,21 +47,21 @@ def _add_old_names(module: ModuleType) -> None:
 
 
 class _WithOldNames(SourceFileLoader):
-    """Loads a module that still exists but has lost some of its names."""
+    """Loads a module that is still at its old path, but in which some names were renamed or moved away."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run the module, then add the names."""
-        vars(module).pop("__getattr__", None)  # left by the run before a reload
+        """Execute the module, then make its old names available."""
+        vars(module).pop("__getattr__", None)  # left over if the module is being reloaded
         super().exec_module(module)
         _add_old_names(module)
 
 
 class OldPaths:
-    """Finds modules by their old paths: a finder and loader of the import system."""
+    """A meta path finder and loader that imports modules by the paths that they had in earlier releases."""
 
     @staticmethod
     def find_spec(name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
-        """Return how to load an old path; None for everything else, also for what is not at the new path."""
+        """Return the spec for an old path or a module with renamed names. Return None for any other module."""
         if not name.startswith(_ROOT):
             return None
         path = name.removeprefix(_ROOT)
@@ -75,7 +76,7 @@ class OldPaths:
             new = new_path(path)
             if new is None:
                 return None
-            from importlib.util import find_spec  # noqa: PLC0415 - only users of old paths wait for it
+            from importlib.util import find_spec  # noqa: PLC0415 - slow, and needed only for old paths
 
             if find_spec(_ROOT + new) is None:
                 return None
@@ -83,11 +84,11 @@ class OldPaths:
 
     @staticmethod
     def create_module(_spec: ModuleSpec) -> None:
-        """Leave it to the import system to make an empty module."""
+        """Return None, so that the import system creates an empty module."""
 
     @staticmethod
     def exec_module(module: ModuleType) -> None:
-        """Put the module at the new path in the place of the empty one, or fill it with the names of several."""
+        """Replace the empty module with the moved one. If the old module was split, copy in the names of its parts."""
         path = module.__name__.removeprefix(_ROOT)
         if (new := new_path(path)) is not None:
             sys.modules[module.__name__] = import_module(_ROOT + new)
@@ -99,14 +100,14 @@ class OldPaths:
 
     @staticmethod
     def get_code(name: str) -> CodeType:
-        """Return what `python -m` runs for an old path."""
+        """Return the code that `python -m OLD_PATH` runs, which runs the module at its new path."""
         new = new_path(name.removeprefix(_ROOT))
         program = f"import runpy; runpy.run_module({_ROOT + str(new)!r}, run_name='__main__', alter_sys=True)"
         return compile(program, f"<{name}>", "exec")
 
 
 def names_of(package: str) -> Callable[[str], Any]:
-    """Return a `__getattr__` for a package of `FOLDERS`, which has the names of the module that it was."""
+    """Return a `__getattr__` for a package that used to be a single module, so that it keeps that module's names."""
     module = _ROOT + FOLDERS[package.removeprefix(_ROOT)]
 
     def find(name: str) -> Any:
@@ -118,6 +119,6 @@ def names_of(package: str) -> Callable[[str], Any]:
 
 
 def install() -> None:
-    """Let the import system ask here first; a package of an old path would else load its modules twice."""
+    """Put the hook first in `sys.meta_path`. Otherwise a moved package would load its submodules a second time."""
     if OldPaths not in sys.meta_path:
         sys.meta_path.insert(0, OldPaths)

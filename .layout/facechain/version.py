@@ -1,15 +1,18 @@
-"""Which build this is.
+"""Computes the version string of this build.
+
+These are the forms that it takes:
 
     0.1.0.post20261218172955+g213675cd            a commit after release 0.1.0, with its time
-    0.1.0.post20261218172955+2.g213675cd          the third commit of the same second
-    0.1.0.post20261218180312+g213675cd.modified   files that changed after that commit, with the time of the last change
-    0.1.0.post20261218180312+unknown.commit       the same for files without git
-    0.2.0                                         a release: the commit with the tag v0.2.0; set `RELEASED` after it
+    0.1.0.post20261218172955+2.g213675cd          the third commit within the same second
+    0.1.0.post20261218180312+g213675cd.modified   uncommitted changes, with the time of the last one
+    0.1.0.post20261218180312+unknown.commit       source files without git, with the time of the last change
+    0.2.0                                         the commit tagged v0.2.0; update `RELEASED` after it
 
-They are no pre-releases: pip would pass over those when it looks for something newer than the last release.
+Development builds are post-releases, because pip would skip pre-releases when it looks for an upgrade.
 
-An installed package keeps the version that it was built with. A checkout is looked at whenever a program asks, so that
-an editable install never names an older state. The build loads this file alone: it imports nothing of the package.
+An installed package keeps the version that it was built with. In a checkout, each process asks git, so that
+an editable install never reports a stale version. The build backend loads this file on its own, so it must
+not import the rest of the package.
 """
 
 import re
@@ -22,19 +25,19 @@ from time import gmtime, strftime
 from typing import Final
 
 RELEASED: Final = "0.1.0"
-"""The latest release."""
+"""The version number of the latest release."""
 
 ARCHIVED: Final = "$Format:%ct %H %D$"
-"""Time, hash and names of the commit: `git archive` writes them here."""
+"""A placeholder that `git archive` replaces with the commit's time, hash and ref names."""
 
 _PACKAGED: Final = (".layout/facechain", "cli", "consensus", "gan", "media", "node", "pyproject.toml")
 _COMMITS_READ: Final = 500
-"""More than git can make in a second."""
+"""How many commits are read to count those made in the same second. Git cannot make this many in a second."""
 
 
 @cache
 def find_version() -> str:
-    """Return the version of the code that runs, or that is being built."""
+    """Return the version of the running code: from the package's metadata if installed, otherwise from git."""
     site = Path(__file__).parents[1]
     if site.name != ".layout":
         found = next(iter(metadata.distributions(name="facechain-node", path=[str(site)])), None)
@@ -49,7 +52,7 @@ def find_version() -> str:
 
 
 def _committed(commits: Sequence[str]) -> str:
-    """Return the version of the first commit; the others tell how many were made in the same second."""
+    """Return the version of `commits[0]`. The older commits are used to count those made in the same second."""
     release = re.search(r"\btag: v(\d[^,\s]*)", commits[0])
     if release:
         return release[1]
@@ -59,7 +62,7 @@ def _committed(commits: Sequence[str]) -> str:
 
 
 def _changed(root: Path, label: str) -> str:
-    """Return the version of files that no commit describes."""
+    """Return the version of uncommitted source files, dated by their latest modification."""
     return _version(max(int(file.stat().st_mtime) for file in _files(root)), label)
 
 
@@ -79,7 +82,7 @@ def _files(root: Path) -> Iterator[Path]:
 
 
 def _git(root: Path, *arguments: str) -> list[str]:
-    """Return the lines that git prints about the checkout; none without git or a repository."""
+    """Run git in the checkout and return its output lines, or [] if git or the repository is missing."""
     git = ["git", "--no-optional-locks", f"--git-dir={root / '.git'}", f"--work-tree={root}"]
     try:
         done = subprocess.run([*git, *arguments], cwd=root, capture_output=True, text=True, check=True)

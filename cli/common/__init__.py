@@ -1,1 +1,1 @@
-"""What several commands share: options, keys and passphrases, output, signals."""
+"""Code that several commands share: options, keys and passphrases, output, and signal handling."""

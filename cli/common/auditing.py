@@ -1,4 +1,4 @@
-"""What the commands share that audit an image: which subject is meant, and the questions to the node."""
+"""Runs an audit of an image file or a hash, for the commands `audit` and `attest`."""
 
 from __future__ import annotations
 
@@ -60,14 +60,14 @@ def detect_each(
     api: str,
     data_dir: DataDir,
 ) -> None:
-    """Pass the answer for each image to `tell`; for programs written against commit a9bab1c."""
+    """Run detection on each image and pass each result to the callback `tell`. Kept for compatibility."""
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(given, roots=roots, trustmarks=trustmarks):
             tell(item)
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """Return the pixel hashes of a batch or group when its id was audited as if it were an image's hash; else nothing."""
+    """If the audited hash is really the id of a batch or group, return its images' pixel hashes; otherwise ()."""
     from ...node.client.auditing.batches import pixel_hashes
     from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
@@ -79,6 +79,6 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
 
 def trusted_and_kept(trust_network: str | None, data_dir: DataDir) -> tuple[bytes | None, Keeper | None]:
-    """Return the network that counts and what the data directory keeps of it."""
+    """Return the id of the trusted network and its trust store in the data directory. Either may be None."""
     trusted = trusted_network(trust_network, data_dir)
     return trusted, trust_store(trusted, data_dir)

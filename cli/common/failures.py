@@ -1,4 +1,4 @@
-"""The end of a command that handles many files, some of which have failed."""
+"""Reports the failed files at the end of a command that processes many files."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .output import say
 
 
 def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
-    """Report each file with its error, and raise that of the first, so that it gives the exit code."""
+    """Print the error of each failed file but the first, then raise the first, which sets the exit code."""
     problems = [_named(source, error) for source, error in failures]
     for problem in problems[1:]:
         say(f"error: {problem}")
@@ -19,7 +19,7 @@ def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
 
 
 def _named(source: str, error: Any) -> Exception:
-    """Return an error that says which file it is about, with the exit code that it had."""
+    """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
     line = error.diagnostics()
     named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")
     named.exit_code = getattr(error, "exit_code", named.exit_code)

@@ -1,4 +1,4 @@
-"""Hashes, ids and keys on the command line, all of 32 bytes in hex."""
+"""Parses 32-byte hashes, ids and keys that are given in hexadecimal on the command line."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HASH_BYTES: Final = HASH_DIGITS // 2
 
 
 def read_hash(what: str, text: str) -> bytes:
-    """Return the 32 bytes that `text` spells; UsageError names `what` for anything else."""
+    """Parse 64 hex digits. If `text` is anything else, raise a UsageError that names the argument `what`."""
     found = parse_hash(text)
     if found is None:
         raise UsageError(what, expected=f"{HASH_DIGITS} hex digits", got=repr(text))
@@ -20,6 +20,6 @@ def read_hash(what: str, text: str) -> bytes:
 
 
 def hash_unless_file(text: str) -> bytes | None:
-    """Return the 32 bytes that `text` spells; None when it spells none, or when a file has this name."""
+    """Parse `text` as 64 hex digits. Return None if it is not a hash, or if a file of that name exists."""
     found = parse_hash(text)
     return None if found is None or Path(text).exists() else found

@@ -1,7 +1,7 @@
-"""Keys and passphrases on the command line: which key an argument means, and where its passphrase comes from.
+"""Resolves key arguments to key files, and obtains their passphrases.
 
-Owns the order passphrase file, FACECHAIN_PASSPHRASE, prompt on the terminal. A passphrase is never an
-argument: other users of the machine could read it.
+A passphrase comes from the passphrase file, else from FACECHAIN_PASSPHRASE, else from a prompt on the
+terminal. It is never an argument, because other users of the machine could read it there.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ PUBLIC_KEY_DIGITS: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Passphrases:
-    """Where passphrases come from in one run of a command."""
+    """Reads passphrases from `file`, else from the environment variable `variable`, else from a prompt."""
 
     file: Path | None
     variable: str = PASSPHRASE
 
     def existing(self, name: str) -> bytes:
-        """Return the passphrase of a key that is there."""
+        """Return the passphrase of the existing key `name`."""
         return self._given() or _prompt(f"Passphrase of key {name}", self.variable, twice=False)
 
     def new(self, name: str) -> bytes:
-        """Return the passphrase for a new key file."""
+        """Return the passphrase for a new key file. A prompt asks for it twice."""
         return self._given() or _prompt(f"New passphrase for key {name}", self.variable, twice=True)
 
     def _given(self) -> bytes | None:
@@ -72,7 +72,7 @@ def _checked(passphrase: bytes, source: str) -> bytes:
 
 
 def key_path(data_dir: DataDir, key: str) -> Path:
-    """Return the file that `key` means: a name in the data directory, or a path (it has a slash or .pem)."""
+    """Return the path of a key file. `key` is a path if it has a slash or ends in .pem, otherwise a key's name."""
     from ...node.keys.keystore import SUFFIX, Keystore
 
     if "/" in key or key.endswith(SUFFIX):
@@ -81,7 +81,7 @@ def key_path(data_dir: DataDir, key: str) -> Path:
 
 
 def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey:
-    """Return the private ledger key that `key` means; raises KeystoreError or TooOpen."""
+    """Load and decrypt the signing key with the given name or path. Raises KeystoreError or TooOpen."""
     from ...consensus.base.signing import LedgerKey
     from ...node.keys.keystore import read_key_file
 
@@ -89,7 +89,7 @@ def open_key(data_dir: DataDir, key: str, passphrases: Passphrases) -> LedgerKey
 
 
 def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
-    """Return what the file of a ledger key says without its passphrase; KeyRefused for another kind."""
+    """Read a signing key's public information, without its passphrase. Raises KeyRefused for other kinds of key."""
     from ...node.keys.keystore import KeyKind, KeyRefused, inspect_key_file
 
     info = inspect_key_file(key_path(data_dir, key))
@@ -101,7 +101,7 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
 
 
 def public_key(data_dir: DataDir, text: str) -> bytes:
-    """Return the public key that `text` means: 64 hex digits, or a key as in `key_path`."""
+    """Return the public key for `text`, which is 64 hex digits, a key's name or the path of a key file."""
     if len(text) == PUBLIC_KEY_DIGITS:
         from ...consensus.base.ed25519 import check_public_key
         from ...consensus.base.errors import DecodeError

@@ -1,6 +1,7 @@
-"""Who signs marks, as options: a certificate with its key in a file, or with a command that has the key.
+"""Options that choose the certificate and key with which C2PA manifests are signed.
 
-The default is the trial certificate in the data directory.
+The key is in a file, or is held by an external signing command. The default is the trial certificate in the
+data directory.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkSigner:
-    """What the options name."""
+    """The values of the options that choose how C2PA manifests are signed and time-stamped."""
 
     certificate: Path | None
     certificate_key: Path | None
@@ -39,7 +40,7 @@ class MarkSigner:
 
 
 def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options, handed on as `mark_signer: MarkSigner`."""
+    """Add the certificate, key and time stamp options, passed to the command as `mark_signer: MarkSigner`."""
     names = ("certificate", "certificate_key", "sign_command", "time_stamp")
     command = gathered("mark_signer", MarkSigner, *names)(command)
     for option in (
@@ -73,10 +74,10 @@ def open_marker(
     watermarks: Watermarks | None = None,
     marking: MarkOptions | None = None,
 ) -> Iterator[Marker]:
-    """Check the certificate and its key, and return what marks pictures; `watermarks` are those that it sets and names.
+    """Check the certificate and its key, and yield a `Marker` that signs with them and embeds `watermarks`.
 
     Raises:
-        CertificateError: says what is missing.
+        CertificateError: the certificate or its key cannot be used for signing.
     """
     from ...media.marks import marker_files
     from ...node.keys.private_files import read_private_file
@@ -102,7 +103,7 @@ def open_marker(
 
 
 def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
-    """Make a trial certificate the default of a data directory."""
+    """Save a trial certificate and its key in the data directory, where they become the default for signing."""
     from ...node.keys.private_files import create_private_file, make_private_directory
 
     make_private_directory(data_dir.certificate)
@@ -111,7 +112,7 @@ def write_trial_certificate(data_dir: DataDir, made: TrialChain) -> None:
 
 
 def _files(options: MarkSigner, data_dir: DataDir) -> tuple[Path, Path | None]:
-    """Return the files of the certificates and of the key; no key where a command signs."""
+    """Return the paths of the certificate chain and of its key. The key is None if --sign-command is used."""
     if options.sign_command is not None and options.certificate_key is not None:
         raise UsageError("give either --certificate-key or --sign-command, not both")
     if options.certificate is not None:

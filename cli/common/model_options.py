@@ -1,4 +1,4 @@
-"""The options that name the model which generated some images."""
+"""Options that name the model which generated the images that a command marks or registers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def model_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add `--model`, `--model-version` and `--model-weights`, handed on as `model: Model | None`."""
+    """Add `--model`, `--model-version` and `--model-weights`, passed to the command as `model: Model | None`."""
     command = gathered("model", _model, "model", "model_version", "model_weights")(command)
     for option in (
         click.option(
@@ -31,7 +31,7 @@ def model_options(command: Callable[..., object]) -> Callable[..., object]:
 
 
 def weights_hash(option: str, given: str) -> bytes:
-    """Return the SHA-256 that an option gives in hex, or that of the file which it names."""
+    """Return the SHA-256 of a model's weights. `given` is either that hash in hex or the path of the weights."""
     import hashlib
 
     found = hash_unless_file(given)

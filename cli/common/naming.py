@@ -1,4 +1,7 @@
-"""The checks of keys' names (`node.client.submitting.naming`), at the node that a command's options name."""
+"""Asks a node whether a key's proposed display name could be confused with the name of another key.
+
+The `role` commands use these synchronous wrappers around `node.client.submitting.naming`.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ def note_with_name(name: str, note: str, *, role: str, subject: bytes, api: str,
 
 
 def check_approval(proposal: bytes, *, api: str, data_dir: DataDir) -> None:
-    """Raise CheckFailedError when a proposal gives a key a name that looks like another key's."""
+    """Raise CheckFailedError if the role proposal gives a key a name that resembles another key's name."""
     from ...node.client.base.access import ask_node
 
     ask_node(api, data_dir, lambda client: check_proposed_name(client, proposal))

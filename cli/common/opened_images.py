@@ -1,4 +1,4 @@
-"""The argument of `facechain view show`, and what the command prints."""
+"""Downloads and decrypts the images for `facechain view show`, and formats the result."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
 @dataclass(kw_only=True)
 class Shown(SavedImages):
-    """The images that were saved, ready to print."""
+    """The decrypted images that `facechain view show` saved, with a method to format them."""
 
     def lines(self) -> list[str]:
-        """Return it for people."""
+        """Return a human-readable summary of the saved images."""
         rows: list[tuple[str, object]] = [
             ("batch", self.batch.hex()),
             ("images", len(self.files)),
@@ -40,7 +40,7 @@ class Shown(SavedImages):
 async def fetch_images(
     client: NodeApi, subject: str, opener: Opener, folder: Path, *, trusted: bytes | None
 ) -> Shown:
-    """Run `save_images` for a subject from the command line: an id, a hash or an image file."""
+    """Download, decrypt and save the images that `subject` names: a batch id, an image's hash or an image file."""
     digest = hash_unless_file(subject)
     if digest is None and not Path(subject).is_file():
         raise UsageError(

@@ -1,7 +1,7 @@
-"""Options that several commands share: names, environment variables, defaults and help in one place.
+"""Defines the click options that several commands share.
 
-Owns no behaviour beyond turning text into values. Each option also has the variable that click derives from
-its command, as in FACECHAIN_KEY_NEW_DATA_DIR.
+Besides the environment variable named here, each option also reads the one that click derives from the
+command's name, such as FACECHAIN_KEY_NEW_DATA_DIR.
 """
 
 import os
@@ -21,10 +21,13 @@ Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 class LongNameOption(click.Option):
-    """An option whose variable follows its long name where the argument of the function is called otherwise."""
+    """An option that also reads an environment variable derived from its long flag.
+
+    By default, click derives the variable from the Python parameter's name, which may differ from the flag.
+    """
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
-        """Return what the option's own variables hold, else FACECHAIN_<COMMAND>_<LONG NAME>."""
+        """Return the value of click's usual variables for this option, else of FACECHAIN_<COMMAND>_<LONG NAME>."""
         long_name = max(self.opts, key=len).lstrip("-").replace("-", "_").upper()
         return super().resolve_envvar_value(ctx) or os.environ.get(f"{ctx.auto_envvar_prefix}_{long_name}")
 
@@ -32,7 +35,10 @@ class LongNameOption(click.Option):
 def gathered(
     name: str, kind: Callable[..., object], *options: str
 ) -> Callable[[Callable[..., object]], Callable[..., object]]:
-    """Hand on several options as one value, which `kind` makes of them; goes below them, directly above the function."""
+    """Return a decorator that replaces the keyword arguments `options` with one argument, `name=kind(**options)`.
+
+    Put it below the click options, directly above the command's function.
+    """
 
     def gather(command: Callable[..., object]) -> Callable[..., object]:
         @wraps(command)
@@ -46,7 +52,7 @@ def gathered(
 
 
 def examples(*lines: str) -> str:
-    """Return the end of a help page; the mark keeps click from joining the lines."""
+    """Return an "Examples:" section for a help page. The leading backspace stops click from rewrapping it."""
     return "\n".join(("\b", "Examples:", *(f"  {line}" for line in lines)))
 
 
@@ -55,7 +61,7 @@ def _layout(_context: click.Context, _parameter: click.Parameter, value: Path | 
 
 
 def data_dir_option(command: Command) -> Command:
-    """`--data-dir`, handed on as `data_dir: DataDir`."""
+    """Add `--data-dir`, passed to the command as `data_dir: DataDir`."""
     return click.option(
         "--data-dir",
         type=click.Path(path_type=Path, file_okay=False),
@@ -68,7 +74,7 @@ def data_dir_option(command: Command) -> Command:
 
 
 def passphrase_file_option(command: Command) -> Command:
-    """`--passphrase-file`, handed on as `passphrase_file: Path | None`."""
+    """Add `--passphrase-file`, passed to the command as `passphrase_file: Path | None`."""
     return click.option(
         "--passphrase-file",
         type=click.Path(path_type=Path, exists=True, dir_okay=False),
@@ -79,7 +85,7 @@ def passphrase_file_option(command: Command) -> Command:
 
 
 def key_option(command: Command) -> Command:
-    """`--key`, handed on as `key: str`; see `facechain.cli.common.keyring`."""
+    """Add `--key`, passed to the command as `key: str`. `keyring.open_key` loads the key."""
     return click.option(
         "--key",
         required=True,
@@ -91,7 +97,7 @@ def key_option(command: Command) -> Command:
 
 
 def api_option(command: Command) -> Command:
-    """`--api`, handed on as `api: str`."""
+    """Add `--api`, the node's URL, passed to the command as `api: str`."""
     return click.option(
         "--api",
         default=DEFAULT_API,
@@ -103,7 +109,7 @@ def api_option(command: Command) -> Command:
 
 
 def wait_options(command: Command) -> Command:
-    """`--wait` and `--timeout`, handed on as `wait: int` and `timeout: float`."""
+    """Add `--wait` and `--timeout`, passed to the command as `wait: int` and `timeout: float`."""
     with_timeout = click.option(
         "--timeout",
         type=click.FloatRange(min=0, min_open=True),
@@ -121,7 +127,7 @@ def wait_options(command: Command) -> Command:
 
 
 def trust_network_option(command: Command) -> Command:
-    """`--trust-network`, handed on as `trust_network: str | None`."""
+    """Add `--trust-network`, passed to the command as `trust_network: str | None`."""
     return click.option(
         "--trust-network",
         metavar="ID|FILE",
@@ -131,7 +137,7 @@ def trust_network_option(command: Command) -> Command:
 
 
 def trust_options(command: Command) -> Command:
-    """Add `--trust` and `--trust-network`: whose signatures under marks count, and which network."""
+    """Add `--trust` and `--trust-network`, which name the trusted certificate authorities and network."""
     command = trust_network_option(command)
     return click.option(
         "--trust",
@@ -142,12 +148,12 @@ def trust_options(command: Command) -> Command:
 
 
 def json_option(command: Command) -> Command:
-    """`--json`, handed on as `as_json: bool`."""
+    """Add `--json`, passed to the command as `as_json: bool`."""
     return click.option("--json", "as_json", cls=LongNameOption, is_flag=True, help="Print JSON.")(command)
 
 
 def signing_options(command: Command) -> Command:
-    """Add the options of a command that signs a statement and hands it in."""
+    """Add the options that every command needs to sign a statement and submit it to a node."""
     for option in (
         json_option,
         data_dir_option,

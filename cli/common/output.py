@@ -1,6 +1,6 @@
-"""What commands print: data on stdout, as text for people or as JSON for programs; messages on stderr.
+"""Prints the output of commands: data on stdout, as text or JSON, and messages on stderr.
 
-Names of files and certificates may hold anything, so everything printed here has its control characters written out.
+Names from files and certificates are untrusted, so control characters are escaped in everything printed here.
 """
 
 import json
@@ -18,7 +18,7 @@ _GAP: Final = "  "
 
 
 def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
-    """Print `content` as JSON, or else `lines`."""
+    """Print `content` as JSON if `as_json` is set, otherwise print `lines`."""
     if as_json:
         show_json(content, indent=2)
         return
@@ -27,17 +27,17 @@ def emit(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
 
 
 def emit_report(content: Any, *, as_json: bool, lines: Iterable[str]) -> None:
-    """Print `content` as JSON, or else `lines` wrapped for reading."""
+    """Print `content` as JSON if `as_json` is set, otherwise print `lines` with long ones wrapped."""
     emit(content, as_json=as_json, lines=(part for line in lines for part in wrapped(line)))
 
 
 def show(line: str) -> None:
-    """Print one line of data."""
+    """Print one line on stdout, with control characters escaped."""
     click.echo(escaped(line))
 
 
 def show_json(content: Any, *, indent: int | None = None) -> None:
-    """Print JSON. It has the same value as `content`; what could steer a terminal is in JSON's own escapes."""
+    """Print `content` as JSON on stdout, escaping the characters that could control a terminal."""
     click.echo(escaped_json(json.dumps(content, indent=indent, ensure_ascii=False)))
 
 
@@ -47,7 +47,7 @@ def say(line: str) -> None:
 
 
 def say_left_out(left_out: "LeftOut") -> None:
-    """Name the files of a folder or archive that a command does not handle."""
+    """Report on stderr which files of a folder or archive were skipped."""
     from ...media.files.finder import listed
 
     if left_out.others:
@@ -57,7 +57,7 @@ def say_left_out(left_out: "LeftOut") -> None:
 
 
 def plain(value: object) -> object:
-    """Return a list as its items with commas, for people; anything else as it is."""
+    """Format a list or tuple as comma-separated text ("none" if empty). Return other values unchanged."""
     return (", ".join(map(str, value)) or "none") if isinstance(value, list | tuple) else value
 
 
@@ -72,7 +72,7 @@ def columns(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]
 
 
 def facts(pairs: Iterable[tuple[str, object]]) -> list[str]:
-    """Return one line for each name and value, values aligned."""
+    """Format (name, value) pairs as one line each, with the values aligned in a column."""
     rows = [(name, str(value)) for name, value in pairs]
     width = max((len(name) for name, _ in rows), default=0)
     return [f"{name.ljust(width)}{_GAP}{value}".rstrip() for name, value in rows]

@@ -1,4 +1,7 @@
-"""Options and output that the producer's commands share. Imports nothing heavy."""
+"""Options and output shared by the commands that train generators and produce faces.
+
+Importing this module does not import torch.
+"""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -52,7 +55,7 @@ micro_batch_option = click.option(
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:
-    """How images are sorted into clusters, handed on as `clustering: ClusteringOptions`."""
+    """Add the clustering options, passed to the command as `clustering: ClusteringOptions`."""
     names = ("clusters", "k_min_cluster_size", "small_clusters", "cluster_backend")
     command = gathered("clustering", _clustering, *names)(command)
     for option in reversed(
@@ -102,7 +105,7 @@ def _clustering(
 
 
 def batch_seed(given: str | None) -> bytes:
-    """Return 32 bytes: parsed from the option, or fresh from the system."""
+    """Return the 32-byte seed of a batch: parsed from `--seed`, or random if the option was not given."""
     import secrets
 
     from ...gan.model.latents import parse_seed
@@ -145,7 +148,7 @@ def step_bars() -> Iterator[Callable[[str, int, int], None]]:
 
 
 def load_faces(path: Path, resolution: int | None, *, quiet: bool = False) -> "FaceSet":
-    """Decode a data set with a progress bar, and say what was taken and left out unless `quiet`."""
+    """Load a data set of faces. Unless `quiet`, show a progress bar and report which images were skipped."""
     from ...gan.data.datasets import open_dataset
 
     with progress_bar(None, "decode", quiet=quiet) as advance:
@@ -156,14 +159,14 @@ def load_faces(path: Path, resolution: int | None, *, quiet: bool = False) -> "F
 
 
 def tell_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
-    """Say that a generator of the user's own comes from a run that was stopped before its end."""
+    """Warn if the generator at `checkpoint` comes from a training run that was stopped early."""
     if checkpoint is None or not loaded.missing_images:
         return
     if loaded.config.privacy.active:
         from ...gan.training.private.secret import SecretFolder
 
         if SecretFolder.of(checkpoint).read() is None:
-            return  # its budget was spent, or its run folder is not there to ask
+            return  # the run cannot be resumed: its privacy budget is spent, or its folder is missing
     seen, all_images = loaded.images_seen, loaded.images_seen + loaded.missing_images
     say(
         f"the generator is unfinished: it has seen {seen:,} of {all_images:,} images (continue with "
@@ -172,13 +175,13 @@ def tell_unfinished(loaded: "LoadedGenerator", checkpoint: Path | None) -> None:
 
 
 def tell_census(source: str, census: "Census") -> None:
-    """Say what a data set holds, what was taken of it, and what was left out and why."""
+    """Report on stderr how many images of a data set were used, and how many were skipped and why."""
     for line in census.lines():
         say(f"{source}: {line}")
 
 
 def show(result: dict[str, object], *, as_json: bool) -> None:
-    """Print a result: one JSON object, or one line per fact."""
+    """Print a result as one JSON object, or as one line for each key and value."""
     emit(
         result,
         as_json=as_json,

@@ -1,6 +1,7 @@
-"""The options for rendering a registered image again, and the seed that it takes.
+"""Regenerates a registered image from its model and seed, for `audit --regenerate` and `attest`.
 
-The seed of a public batch comes from a node, and must be the one to which the signed registration commits.
+The seed of a public batch comes from a node, and is checked against the commitment in the signed
+registration.
 """
 
 from __future__ import annotations
@@ -28,18 +29,18 @@ NOTHING: Final = "without it the image cannot be generated again or attested"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Means:
-    """What it takes to render, beyond the registration."""
+    """The options needed to regenerate a registered image: generator, seed, device and TrustMark models."""
 
     checkpoint: Path | None
-    """The model's file or run folder; None for the generator that comes with facechain."""
+    """The generator's file or run folder, or None for the built-in generator."""
     seed: str | None
-    """None for that of a public batch."""
+    """The batch's seed, or None to fetch the published seed from the node."""
     device: str
     trustmark_models: Path | None
 
 
 def rendering_options(command: Callable[..., object]) -> Callable[..., object]:
-    """Add the options, handed on as `means: Means`."""
+    """Add the options for regenerating an image, passed to the command as `means: Means`."""
     command = gathered("means", Means, "checkpoint", "seed", "device", "trustmark_models")(command)
     for option in (
         trustmark_models_option,
@@ -61,10 +62,10 @@ def rendering_options(command: Callable[..., object]) -> Callable[..., object]:
 
 
 def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> bool:
-    """Tell whether rendering the image again gives exactly the registered pixels.
+    """Regenerate a registered image, and return whether its pixels match the registered pixel hash.
 
     Raises:
-        CommandError: the registration does not say how, or the model or the seed is not at hand.
+        CommandError: the registration names no model or seed, or the right model or seed was not given.
     """
     from ...consensus.statement import ABSENT
 

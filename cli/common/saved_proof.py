@@ -1,4 +1,4 @@
-"""What `facechain audit --proof` writes: the file that proves an answer, also that an image is not registered."""
+"""Saves the proof file of `facechain audit --proof`, which proves that an image is registered or that it is not."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def write_proof(found: Audit, path: Path, *, trust_network: str | None, api: str, data_dir: DataDir) -> None:
-    """Write the proof of an answer, if there is one, and say so."""
+    """Write the proof of an audit's result to `path`, or report on stderr why there is no proof."""
     from ...node.client.auditing.proofs import NoProof
 
     try:

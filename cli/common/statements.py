@@ -1,4 +1,4 @@
-"""What the commands share that say one statement: sign it, hand it in, print its receipt."""
+"""Signs one statement, submits it and prints its receipt, for commands such as `retract` and `role propose`."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ if TYPE_CHECKING:
 
 
 def read_target(text: str) -> Target:
-    """Read an argument that is an id, a hash or the path of an image."""
+    """Parse an argument that is a statement id, an image's hash or the path of an image."""
     from ...node.client.auditing import asked
 
     return asked.read_target(hash_unless_file(text) or Path(text))
 
 
 def receipt_json(status: StatementStatus) -> dict[str, Any]:
-    """Return a receipt for --json."""
+    """Return a statement's receipt as the object that --json prints."""
     return {
         "id": status.id.hex(),
         "receipt": status.receipt.value,
@@ -39,7 +39,7 @@ def receipt_json(status: StatementStatus) -> dict[str, Any]:
 
 
 def receipt_lines(what: str, status: StatementStatus) -> list[str]:
-    """Return a receipt for people."""
+    """Return a statement's receipt as text lines. `what` labels the statement's id."""
     rows: list[tuple[str, object]] = [(what, status.id.hex()), ("receipt", status.receipt.value)]
     if status.height is not None:
         rows += [("block", status.height), ("confirmations", status.confirmations)]
@@ -60,7 +60,7 @@ def say_and_report(
     as_json: bool,
     author: LedgerKey | None = None,
 ) -> None:
-    """Sign a statement, hand it in and print its receipt. `author`: the key, where it is open already."""
+    """Sign a statement, submit it and print its receipt. Pass `author` if `key` has already been decrypted."""
     from ...node.client.base.access import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)

@@ -1,4 +1,4 @@
-"""Signals as a flag, for commands that finish the step at hand before they leave."""
+"""Lets training commands finish their current step after SIGINT or SIGTERM, instead of exiting at once."""
 
 import signal
 from collections.abc import Callable, Iterator
@@ -10,7 +10,7 @@ from .output import say
 
 @contextmanager
 def stop_on_signals() -> Iterator[Callable[[], bool]]:
-    """Turn SIGINT and SIGTERM into a flag; a second one ends the process as usual."""
+    """Yield a function that returns whether SIGINT or SIGTERM has arrived. Repeating the signal ends the process."""
     asked = False
 
     def ask(number: int, _frame: object) -> None:
@@ -29,7 +29,7 @@ def stop_on_signals() -> Iterator[Callable[[], bool]]:
 
 
 def exit_code_of(*, finished: bool, quiet: bool = False) -> ExitCode:
-    """Return what a training that came to its end, or was stopped before, tells the shell: `&&` must not go on."""
+    """Return the exit code of a training run: non-zero if it was interrupted, so that a shell's `&&` stops."""
     if finished:
         return ExitCode.OK
     if not quiet:

@@ -1,4 +1,4 @@
-"""What the commands share that submit a batch: where it goes, who signs it, and how far it is."""
+"""Submits a batch of images to a node and reports the progress, for the commands `submit` and `produce`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ Progress = Callable[[str, int, int], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """Where a batch goes, and who signs it."""
+    """The node, data directory, passphrase source and timeout (in seconds) with which a batch is submitted."""
 
     data_dir: DataDir
     api: str
@@ -40,7 +40,7 @@ class Target:
 
     @classmethod
     def of(cls, *, data_dir: DataDir, api: str, passphrase_file: Path | None, timeout: float) -> Target:
-        """What the options of these names say."""
+        """Build an instance from the values of the command-line options."""
         return cls(data_dir=data_dir, api=api, passphrases=Passphrases(file=passphrase_file), timeout=timeout)
 
 
@@ -63,14 +63,12 @@ def submit_batch_folder(
 ) -> SubmissionReceipt:
     """Submit a batch and return its receipt.
 
-    With `encrypt` it is private, and its images are uploaded encrypted.
-
-    `on_receipt` is also called when something fails after a part was acknowledged: the receipt then says what is
-    missing.
+    With `encrypt` the batch is private, and its images are uploaded encrypted. `on_receipt` is also called if
+    the submission fails after the node has acknowledged a part. The receipt then lists what is missing.
 
     Raises:
-        BatchRejected: the batch is not what it should be.
-        CommandError: as in the exit codes of the command; the batch is then in the outbox.
+        BatchRejected: the batch is invalid.
+        CommandError: the submission failed. The batch stays in the outbox.
     """
     from ...node.client.submitting.authoring import known_network
     from ...node.client.submitting.outbox import Outbox
@@ -101,7 +99,7 @@ def submit_batch_folder(
 
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
-    """Read a batch, and say which files are not in it."""
+    """Read a batch's images, and report on stderr which files were skipped."""
     from ...media.files.finder import LeftOut
     from ...node.client.batch.folder import read_batch
 
@@ -127,7 +125,7 @@ def deliver(
     on_receipt: Callable[[SubmissionReceipt], object],
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
-    """Take a batch from the outbox to the node; see `submit_batch_folder`. `author`: the key, where it is open already."""
+    """Send a batch that is already in the outbox to the node. Pass `author` if `key` has already been decrypted."""
     return _run(
         lambda submitter: submitter.deliver(group, wait=wait, folder=folder, upload=with_objects),
         target,
@@ -147,7 +145,10 @@ def _run(
     progress: Progress,
     on_receipt: Callable[[SubmissionReceipt], object],
 ) -> SubmissionReceipt:
-    """Run a task with the submitter that the options describe, and report its receipt. `key` is open, or a name."""
+    """Run `task` with a `Submitter` for the target node, then report its receipt and warnings.
+
+    `key` is a decrypted key, or the name of a key that is decrypted when it is first needed.
+    """
     from ...node.client.base.access import ask_node
     from ...node.client.submitting.delivery import kept_in_outbox
     from ...node.client.submitting.sequence import Submitter

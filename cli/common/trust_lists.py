@@ -1,4 +1,4 @@
-"""The options that name whose signatures and time stamps on C2PA manifests are trusted."""
+"""Options that name the certificate authorities trusted for signatures and time stamps on C2PA manifests."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 
 
 def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
-    """Add `--trust` and `--tsa-trust`, handed on as `trust_lists: TrustLists`.
+    """Add `--trust` and `--tsa-trust`, passed to the command as `trust_lists: TrustLists`.
 
-    The command has `--data-dir`, whose settings name the list of an option that is not given.
+    The command must also have `--data-dir`, because the defaults come from the data directory's settings.
     """
 
     @wraps(command)

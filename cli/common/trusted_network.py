@@ -1,4 +1,4 @@
-"""`--trust-network`, which names a network by its id or its genesis file, and a client that trusts it."""
+"""Resolves `--trust-network`, a network id or genesis file, and creates a client that trusts that network."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 
 def trusted_network(text: str | None, data_dir: DataDir) -> bytes | None:
-    """Return the id of the network that the option names, else the data directory's, else None."""
+    """Return the id of the network that `text` names, else of the data directory's genesis file, else None."""
     named = None if text is None else hash_unless_file(text) or Path(text)
     return trust_store.trusted_network(named, data_dir)
 
 
 def node_client(api: str, data_dir: DataDir, trust_network: str | None = None) -> NodeClient:
-    """Return the client that a command's options describe; use it in a `with` statement."""
+    """Return a `NodeClient` for the values of a command's options. Use it in a `with` statement."""
     from ...node.client.base.http import COMMAND_PATIENCE_SECONDS
     from ...node.client.synchronous import NodeClient
 

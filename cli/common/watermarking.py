@@ -1,7 +1,7 @@
-"""`--watermark`, with the kind behind it or alone, and where TrustMark's models are.
+"""Defines the options `--watermark [KIND]` and `--trustmark-models`.
 
-Owns how that is read from a command line: the word behind `--watermark` is a kind only if it names one, since a picture or
-folder may follow.
+The value of `--watermark` is optional, and an image or folder may follow the option. The next word is
+therefore taken as its value only if it names a kind of watermark.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ Command = TypeVar("Command", bound=Callable[..., object])
 
 
 class WatermarkCommand(click.Command):
-    """A command with `watermark_options`."""
+    """A click command whose `--watermark` option may be given without a value. Use it with `watermark_options`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Tie the kind to its option, so that nothing else is taken for one."""
+        """Rewrite `--watermark [KIND]` as `--watermark=KIND`, so that click never takes a file name for the kind."""
         return super().parse_args(ctx, list(_tied(args)))
 
 
@@ -45,13 +45,13 @@ def _tied(words: Sequence[str]) -> Iterator[str]:
 
 
 class _Kind(click.Choice[str]):
-    """A kind, or what switches a flag on or off, as variables have it."""
+    """Parameter type that accepts a kind of watermark, or a boolean as in an environment variable for a flag."""
 
     def __init__(self) -> None:
         super().__init__(KINDS)
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        """Return the name of a kind, empty for none."""
+        """Return the kind of watermark. A true value means facechain's own kind, and a false one gives ""."""
         if value in KINDS:
             return value
         try:
@@ -62,13 +62,13 @@ class _Kind(click.Choice[str]):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatermarkChoice:
-    """What the options say."""
+    """The values of `--watermark` and `--trustmark-models`."""
 
     watermark: str | None
     trustmark_models: Path | None
 
     def open(self) -> Watermarks | None:
-        """Return the kind that was asked for; an error says what it lacks."""
+        """Return the chosen watermark implementation, or None if no watermark was requested."""
         from ...media.marks.trustmark import open_trustmarks
         from ...media.marks.watermarking import OwnWatermarks
 
@@ -78,7 +78,7 @@ class WatermarkChoice:
 
 
 def trustmark_models_option(command: Command) -> Command:
-    """`--trustmark-models`, handed on as `trustmark_models: Path | None`."""
+    """Add `--trustmark-models`, passed to the command as `trustmark_models: Path | None`."""
     return click.option(
         "--trustmark-models",
         type=click.Path(path_type=Path, exists=True, file_okay=False),
@@ -90,7 +90,10 @@ def trustmark_models_option(command: Command) -> Command:
 
 
 def watermark_options(text: str) -> Callable[[Callable[..., object]], Callable[..., object]]:
-    """Add the options, handed on as `watermark: WatermarkChoice`; `text` is the help."""
+    """Return a decorator that adds the watermark options, passed as `watermark: WatermarkChoice`.
+
+    `text` is the help of `--watermark`.
+    """
 
     def add(command: Callable[..., object]) -> Callable[..., object]:
         names = ("watermark", "trustmark_models")

@@ -1,8 +1,8 @@
-"""`facechain demo`: the command, its story, and the faces that it shows."""
+"""`facechain demo` runs a small network, registers synthetic faces on it and audits them."""
 
 from typing import TYPE_CHECKING
 
 from ...old_paths import names_of
 
-if not TYPE_CHECKING:  # names that are looked up as the program runs would hide mistakes from a type checker
+if not TYPE_CHECKING:  # a module-level __getattr__ would hide misspelt names from type checkers
     __getattr__ = names_of(__name__)

@@ -1,7 +1,4 @@
-"""`facechain demo`: a network, a producer and an audit on this machine, shown end to end.
-
-Owns the command, its clean end and the one JSON line; `story` does the work.
-"""
+"""Defines `facechain demo`, which runs a `Demonstration`, cleans up after it and prints a JSON summary."""
 
 from __future__ import annotations
 
@@ -55,14 +52,14 @@ def demo(*, sheet: Path, keep: bool) -> None:
 
 
 def _check_installed() -> None:
-    """Raise ModuleNotFoundError now for what the producer would miss after some seconds."""
+    """Raise ModuleNotFoundError at once if a package is missing that `facechain produce` will need later."""
     for name in NEEDED:
         if find_spec(name) is None:
             raise ModuleNotFoundError(f"No module named {name!r}", name=name)
 
 
 def _finish(story: Demonstration, *, keep: bool) -> None:
-    """End what runs, whatever happened before, and print what was observed."""
+    """Stop the demo's nodes unless `keep` is set, and print the JSON summary, also after a failure."""
     with uninterrupted():
         try:
             story.end(keep=keep)

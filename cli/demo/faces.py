@@ -1,6 +1,6 @@
-"""What the demo shows to the audit and to people: faces of the batch, a changed one, a made-up one, the sheet.
+"""Prepares the demo's images: an edited copy of a face, an unregistered image and the contact sheet.
 
-Owns pictures only. What it says about the chain is read from a node, not from the producer's folder.
+The block heights and hashes on the sheet are read from a node, not from the producer's folder.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ IMAGES_FOLDER: Final = "images"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registered:
-    """A batch as one node has it on its chain."""
+    """A batch's image records and the block that contains them, as read from one node."""
 
     height: int
     block_hash: bytes
@@ -33,11 +33,11 @@ class Registered:
 
     @property
     def clusters(self) -> int:
-        """Number of different clusters among the images."""
+        """The number of distinct clusters among the batch's images."""
         return len({record.cluster for record in self.records})
 
     def one_of_each_cluster(self) -> tuple[Record, ...]:
-        """Return the first image of every cluster, by cluster."""
+        """Return the first record of each cluster, ordered by cluster number."""
         first = {record.cluster: record for record in reversed(self.records)}
         return tuple(first[cluster] for cluster in sorted(first))
 
@@ -46,7 +46,7 @@ class ChainClient(NodeApi):
     """A `NodeApi` that reads a whole batch back from the chain."""
 
     async def registered(self, pixel_hash: bytes) -> Registered:
-        """Return the batch that registers an image; NotFoundError when the node has none."""
+        """Return the batch that registers the image with this pixel hash. Raises NotFoundError if there is none."""
         from ...consensus.payloads import ImageBatch
         from ...consensus.statement import Statement
 
@@ -62,7 +62,7 @@ class ChainClient(NodeApi):
 
 
 def files_by_pixel_hash(batch: Path) -> dict[bytes, Path]:
-    """Return the images of a batch folder in order, by hashes that are computed from their pixels."""
+    """Decode each image of a batch folder, and map its pixel hash to its path, in order of file name."""
     from ...media.pixels.image import decode_image, pixel_hash
 
     files = sorted((batch / IMAGES_FOLDER).iterdir())
@@ -70,7 +70,7 @@ def files_by_pixel_hash(batch: Path) -> dict[bytes, Path]:
 
 
 def change_one_pixel(source: Path, target: Path) -> tuple[int, int]:
-    """Write `source` with the middle pixel in its opposite colour; return width and height."""
+    """Copy `source` to `target` with the centre pixel inverted, and return the image's width and height."""
     from PIL import Image
 
     with Image.open(source) as picture:
@@ -88,7 +88,7 @@ def _colour(picture: Image, at: tuple[int, int]) -> tuple[int, int, int]:
 
 
 def write_noise(target: Path, *, width: int, height: int) -> None:
-    """Write an image that nobody has ever registered: fresh random pixels."""
+    """Write a PNG of random pixels, which cannot have been registered."""
     from PIL import Image
 
     Image.frombytes("RGB", (width, height), secrets.token_bytes(3 * width * height)).save(
@@ -97,7 +97,7 @@ def write_noise(target: Path, *, width: int, height: int) -> None:
 
 
 def write_sheet(target: Path, registered: Registered, files: Mapping[bytes, Path]) -> int:
-    """Write the contact sheet, one face of each cluster over its block and hash; return how many."""
+    """Write a contact sheet with one face per cluster, labelled with block and hash. Return the number of faces."""
     import numpy as np
     from PIL import Image
 

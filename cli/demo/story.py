@@ -1,7 +1,7 @@
-"""The demonstration, step by step: every value that it reports was observed on the way.
+"""Runs the six steps of `facechain demo`, each with a deadline.
 
-Owns the order of the steps and their deadlines. What it starts are the same commands and processes that people
-use; what it says about the chain is what the nodes answer.
+The demo starts the same commands and processes that a user would. Every value that it reports is observed
+from them, and everything that it says about the chain comes from the nodes.
 """
 
 from __future__ import annotations
@@ -35,24 +35,24 @@ NODES: Final = 4
 IMAGES: Final = 1_000
 CLUSTERS: Final = 125
 BLOCKS_WITHOUT: Final = 3
-"""So many blocks are mined while one validator is gone."""
+"""The number of blocks that are mined while the killed validator is down."""
 PRODUCE_SECONDS: Final = 240.0
 AUDIT_SECONDS: Final = 60.0
 AGREE_SECONDS: Final = 60.0
 MINE_SECONDS: Final = 60.0
 CATCH_UP_SECONDS: Final = 60.0
 AUDITS_MAX: Final = 20
-"""How often one image is asked about at most."""
+"""The most attempts to audit one image while the result is inconclusive."""
 HASH_DIGITS: Final = 16
 CANNOT_TELL: Final = "cannot-tell"
 NOT_RUN: Final = "not-run"
 EXIT_CODES: Final = {"verified": ExitCode.OK, "not-found": ExitCode.NOT_FOUND, "altered": ExitCode.FAILED}
-"""What an audit's exit code must be when its JSON says this."""
+"""The exit code that `facechain audit` must return for each `result` in its JSON."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Outcome:
-    """What was observed so far; the fields are those of the JSON line."""
+    """The demo's observations so far. The fields are the keys of its JSON summary."""
 
     nodes: int = 0
     same_tip: bool = False
@@ -66,7 +66,7 @@ class Outcome:
     seconds: float = 0.0
 
     def failures(self) -> list[str]:
-        """Return what is not as it must be, in words."""
+        """Return a description of each observation that differs from its expected value."""
         wanted = {
             "nodes": NODES,
             "same_tip": True,
@@ -86,10 +86,10 @@ class Outcome:
 
 
 class Demonstration:
-    """One run. `run` raises at the first step that fails; `end` leaves nothing behind."""
+    """One run of the demo. `run` raises at the first step that fails, and `end` cleans up."""
 
     def __init__(self, *, root: Path, sheet: Path) -> None:
-        """`root` is an empty folder of its own; `sheet` is where the contact sheet goes."""
+        """`root` is an empty working folder, and `sheet` is the path for the contact sheet."""
         self.root = root
         self.sheet = sheet
         self.outcome = Outcome()
@@ -99,17 +99,17 @@ class Demonstration:
 
     @property
     def network(self) -> TrialNetwork:
-        """The network; RuntimeError before the first step."""
+        """The demo's test network. Raises RuntimeError if it has not been started yet."""
         if self._network is None:
             raise RuntimeError("demo: expected a network, got a step before the first one")
         return self._network
 
     def say(self, text: str) -> None:
-        """Tell on stderr how far it is."""
+        """Print a progress message on stderr, prefixed with the elapsed time."""
         say(f"[{time.monotonic() - self._started:5.1f} s] {text}")
 
     def run(self) -> None:
-        """Take all steps."""
+        """Run all steps of the demo in order."""
         self._start_network()
         self._produce()
         files = files_by_pixel_hash(self._batch)
@@ -120,7 +120,7 @@ class Demonstration:
         self.say(f"6/6 contact sheet of {faces} faces with block and hash: {self.sheet}")
 
     def end(self, *, keep: bool) -> None:
-        """End the nodes and remove the folder, unless they are to be kept; stop the clock."""
+        """Stop the nodes and delete the working folder, unless `keep` is set. Record the total time."""
         try:
             if keep and self._network is not None:
                 say(
@@ -135,8 +135,6 @@ class Demonstration:
             shutil.rmtree(self.root)
         finally:
             self.outcome.seconds = round(time.monotonic() - self._started, 1)
-
-    # The steps.
 
     def _start_network(self) -> None:
         self.say(f"1/6 starting {NODES} nodes: one producer and {NODES - 1} validators")
@@ -160,7 +158,7 @@ class Demonstration:
             raise CheckFailedError("facechain produce", expected="exit code 0", got=done.returncode)
 
     def _agree(self, face: bytes) -> Registered:
-        """Wait until all nodes have the batch in the same block, and the same tip."""
+        """Wait until all nodes have the same tip, and the batch with the pixel hash `face` in the same block."""
         self.say("3/6 waiting until every node has the block")
         found = asyncio.run(self._registered_everywhere(face))
         registered = found[0]
@@ -194,7 +192,7 @@ class Demonstration:
         self.outcome.audit_unknown = self._verdict(str(unknown), second)
 
     def _verdict(self, what: str, node: NodeRecord, *, original: bytes | None = None) -> str:
-        """Audit until the node has the newest blocks: while it fetches one, it cannot tell what is not registered."""
+        """Audit an image, retrying while the result is inconclusive because the node is still fetching a block."""
         found = NOT_RUN
         for _ in range(AUDITS_MAX):
             found = self._audit_once(what, node, original=original)
@@ -203,7 +201,10 @@ class Demonstration:
         return found
 
     def _audit_once(self, what: str, node: NodeRecord, *, original: bytes | None) -> str:
-        """Run `facechain audit` against a node; its exit code, its JSON and the expected original must agree."""
+        """Run `facechain audit` against a node, and return its result.
+
+        If the exit code contradicts the JSON, or the match is not `original`, the returned text says so.
+        """
         wallet = str(self.network.record.wallet.root)
         done = self._command(
             *("audit", what, "--api", str(node.url), "--data-dir", wallet, "--json"), seconds=AUDIT_SECONDS
@@ -259,7 +260,7 @@ class Demonstration:
     def _command(
         self, *arguments: str, seconds: float, show: bool = False
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command of facechain; `show` passes its talk on."""
+        """Run a facechain command in a subprocess. With `show`, its stderr goes to ours instead of being captured."""
         try:
             return subprocess.run(
                 own_command(*arguments),
@@ -278,7 +279,7 @@ class Demonstration:
 
 
 async def _wait_for_batch(url: str, face: bytes) -> Registered:
-    """Return the batch with a face once the node at `url` has it."""
+    """Poll the node at `url` until it has the batch with the pixel hash `face`, and return that batch."""
     deadline = time.monotonic() + AGREE_SECONDS
     async with ChainClient(url) as client:
         while True:
@@ -291,5 +292,5 @@ async def _wait_for_batch(url: str, face: bytes) -> Registered:
 
 
 def _height(view: NodeView) -> int:
-    """Return the height of a node's tip, -1 while it does not answer."""
+    """Return the height of a node's tip, or -1 if the node does not answer."""
     return -1 if view.status is None else view.status.height

@@ -1,4 +1,4 @@
-"""`facechain certificate`: make a certificate for trials, and check one before it signs marks."""
+"""`facechain certificate` creates trial certificates, and checks whether a certificate can sign C2PA manifests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`facechain compliance`: which measures of the Code of Practice hold for a registered batch?"""
+"""`facechain compliance` checks a registered batch against the EU's Code of Practice on marking AI content."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def compliance(
     Exit codes: 0 all required measures are met, 1 there is no such batch, 2 something is missing, 4 no node
     answers. docs/compliance.md lists the duties that remain yours.
     """
-    import c2pa  # noqa: F401 - named as missing before anything is asked
+    import c2pa  # noqa: F401 - report a missing extra before contacting the node
 
     digest = read_hash("batch", batch)
     with node_client(api, data_dir, trust_network) as node:

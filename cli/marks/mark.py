@@ -1,4 +1,4 @@
-"""`facechain mark`: copies of pictures that say, signed, that they are synthetic."""
+"""`facechain mark` writes copies of images with a signed C2PA manifest that declares them AI-generated."""
 
 from __future__ import annotations
 
@@ -128,7 +128,7 @@ def mark(
 
 
 def _print(report: MarkReport, *, as_json: bool) -> None:
-    """Print what was written, and end with the error of the first file that failed."""
+    """Print the files that were written and their notes, then raise the error of the first file that failed."""
     rows = [
         {"picture": file.source, "copy": str(file.copy), "result": file.result, "notes": list(file.notes)}
         for file in report.files

@@ -1,4 +1,4 @@
-"""`facechain read`: what the marks in a picture say, whoever set them."""
+"""`facechain read` shows the manifests, labels and watermarks in an image file, without contacting a node."""
 
 from __future__ import annotations
 

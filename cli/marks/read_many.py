@@ -1,4 +1,4 @@
-"""`facechain read` of a folder or zip archive: an answer for each image, and one exit code."""
+"""Implements `facechain read` for a folder or zip archive, with a result for each image and one exit code."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ UNREADABLE: Final = "unreadable"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What `read` reports of one image, as JSON and for people."""
+    """The result of `facechain read` for one image: its exit code, JSON content and text lines."""
 
     exit_code: ExitCode
     content: dict[str, Any]
@@ -30,7 +30,7 @@ class Answer:
 
 
 def read_many(path: Path, answer: Callable[[bytes], Answer], *, as_json: bool) -> int:
-    """Print the answer for each image below `path`, and return the gravest exit code."""
+    """Print the result for each image in a folder or archive, and return the most severe exit code."""
     from ...media.files.finder import each_image
     from ..printed.audit_rows import Row, summary
 

@@ -1,7 +1,7 @@
-"""`facechain db`: check, repair, back up and prune a node's store.
+"""`facechain db` checks, repairs, backs up and prunes a node's store.
 
-Owns the options, the progress bars and what is printed; the work is `facechain.node.maintenance`'s. Commands
-that change the store, and `verify`, refuse one that a node is using and name its process.
+The work is done in `facechain.node.maintenance`. `verify` and the commands that change the store refuse to
+run while a node uses it, and name that node's process.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def _verified(report: Verification) -> dict[str, object]:
 
 
 def _in_order(report: Verification) -> list[Check]:
-    """By level: pages, of level 1, are read before the store of level 0 is opened."""
+    """Sort the checks by level. They run in another order: pages (level 1) are read before the store is opened."""
     return sorted(report.checks, key=lambda item: item.level)
 
 

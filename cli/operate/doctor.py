@@ -1,4 +1,4 @@
-"""`facechain doctor`: what is wrong with a node or around it, and the command that mends it."""
+"""`facechain doctor` finds problems with a node's files, settings and connections, and suggests how to fix them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ...node.settings.config import NodeConfig
 
 _HERE: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
-"""Where to ask a node that listens everywhere."""
+"""Maps a wildcard listening address to the loopback address at which the node can be reached."""
 
 
 @click.command(epilog=examples("facechain doctor", "facechain doctor --data-dir /srv/facechain --json"))
@@ -67,7 +67,7 @@ def _examine(settings: NodeConfig) -> list[Finding]:
 
 
 def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
-    """Yield what the node says that uses the store."""
+    """Yield findings from the API of the running node. `user` describes the process that has the store open."""
     from ...node.client.base.access import ask_node
     from ...node.maintenance.examination import examine_checkpoint, examine_uploads, good, problem, warning
     from ...node.maintenance.running import api_address

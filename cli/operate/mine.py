@@ -1,4 +1,4 @@
-"""`facechain mine`: what mining can do on this machine."""
+"""`facechain mine bench` measures the hash rate of each mining backend on this machine."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from ...node.mining.backends import Backend
 
 CHUNK_SECONDS = 0.05
-"""Length of one call, so that a fast search is not measured by its calls."""
+"""The target duration of one search call, long enough that call overhead does not distort the measurement."""
 
 
 @click.group()
@@ -51,7 +51,7 @@ def bench(*, seconds: float, as_json: bool) -> None:
 
 
 def _measured(backend: Backend, seconds: float) -> dict[str, Any]:
-    """Return the speed of a backend, or what is missing for it."""
+    """Return a backend's hash rate, or an installation hint if its package is missing."""
     from ...node.mining.backends import Backend, open_search
     from ...node.mining.search import PREFIX_BYTES
 
@@ -66,7 +66,7 @@ def _measured(backend: Backend, seconds: float) -> dict[str, Any]:
     prefix, tried, chunk = bytes(PREFIX_BYTES), 0, 1_000
     begun = now = time.perf_counter()
     while now - begun < seconds:
-        search(prefix, 1, tried, chunk)  # no hash is below 1
+        search(prefix, 1, tried, chunk)  # the target 1 is never met, so the whole chunk is searched
         tried, before, now = tried + chunk, now, time.perf_counter()
         chunk = max(1_000, int(chunk * min(10.0, CHUNK_SECONDS / max(now - before, 1e-6))))
     return {"backend": backend.value, "hashes_per_second": round(tried / (now - begun))}

@@ -1,4 +1,4 @@
-"""`facechain network`: found a network, sign its genesis, look at one; its protocol versions are `network_upgrade`."""
+"""`facechain network` creates, signs and shows genesis files. Its `upgrade` commands are in `network_upgrade`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 GENESIS_ARGUMENT = click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
 
 PRESET_NAMES = ("standard", "paper", "test")
-"""The names in `network_presets.PRESETS`, which costs an import."""
+"""The keys of `network_presets.PRESETS`, repeated here to avoid importing that module for the help page."""
 
 
 @click.group()
@@ -229,7 +229,7 @@ def show(file: Path, *, as_json: bool) -> None:
 def _params(
     preset: str, settings: Sequence[str], *, administrators: int, producers: int, version: int
 ) -> Params:
-    """Return the preset with the given settings, checked; UsageError names the wrong one."""
+    """Return a preset's parameters with the `--param` settings applied. Raises UsageError for an invalid one."""
     from ...consensus.base.errors import DecodeError
     from ...node.settings.genesis_file import parse_param
     from ...node.settings.network_presets import check_new_params, found_params
@@ -271,7 +271,7 @@ def _field(name: str) -> str:
 
 
 def _keys(data_dir: DataDir, option: str, texts: Sequence[str]) -> tuple[bytes, ...]:
-    """Return the public keys in ascending order; UsageError when one is named twice."""
+    """Resolve key arguments to sorted public keys. Raises UsageError if a key is named twice."""
     keys = tuple(sorted(public_key(data_dir, text) for text in texts))
     if len(set(keys)) != len(keys):
         raise UsageError(f"{option} names the same key twice", advice="name each key once")
@@ -320,7 +320,7 @@ def _people(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, obje
 
 
 def _check_named(producers: Sequence[str], out: Path | None, *, dry_run: bool) -> None:
-    """Refuse before a key is read what would fail after it."""
+    """Check --producer and --out early, so that a mistake is reported before a passphrase is requested."""
     if not producers:
         raise UsageError(
             "a network needs at least one producer to mine its blocks", advice="name a key with --producer"

@@ -1,4 +1,4 @@
-"""`facechain network upgrade`: administrators schedule another protocol version, or take it back."""
+"""`facechain network upgrade` lets administrators schedule a new protocol version, or cancel the upgrade."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
     known = ask_node(api, data_dir, lambda client: client.upgrades())
     if known.scheduled is None:
         raise RefusedError("there is nothing to cancel: no protocol upgrade is scheduled")
-    # The statement names the version in force, and the height of what it takes back.
+    # A cancellation names the current version and the activation height of the scheduled upgrade.
     taken_back = known.block_version, known.scheduled[1]
     _ask("request to cancel", taken_back, api=api, data_dir=data_dir, **sending)
 
@@ -98,7 +98,7 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
 
 
 def _ask(what: str, payload: tuple[int, int], *, passphrase_file: Path | None, **sending: Any) -> None:
-    """Say (version, activation height) and report."""
+    """Sign and submit an upgrade statement for `payload`, a (version, activation height) pair, and print its receipt."""
     from ...consensus.kinds import Kind
     from ...consensus.payloads import ProtocolUpgrade
 

@@ -1,6 +1,6 @@
-"""`facechain node`: run a peer of the network.
+"""Defines the `facechain node` command group and `node start`.
 
-Owns the options of `node start` and turns them into settings; what a node does is `facechain.node`'s.
+`node start` turns its options into settings, loads the genesis file and the keys, and calls `run_node`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""`facechain node status` and `node stop`: ask a running node how it is, and end it."""
+"""`facechain node status` shows the state of a running node, and `facechain node stop` shuts it down."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
 
 
 def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
-    """Return what a node's status says to be wrong, each with its cure."""
+    """Return a (problem, remedy) pair for each problem that a node's status reports."""
     found = []
     store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
     if store["state"] != "ok":

@@ -1,6 +1,6 @@
-"""`facechain peers`: see and choose the peers of a running node.
+"""`facechain peers` lists, adds, removes and bans the peers of a running node.
 
-Owns the options and what is printed; the node does the work, over its API. Changes need the node's admin token.
+The commands call the node's HTTP API. Those that change something need the node's admin token.
 """
 
 from __future__ import annotations

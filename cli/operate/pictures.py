@@ -1,4 +1,4 @@
-"""`facechain node picture`: pictures that the operator does not want their own node to show."""
+"""`facechain node picture` lets an operator stop their own node from serving particular registered images."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
 
 
 def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
-    """Return the hashes of the registered files with these pixels, as a node has them."""
+    """Ask the node for the file hashes of all registrations of `image`, which is a path or a hash."""
     from ...node.client.auditing.audited_image import open_image
     from ...node.client.base.access import ask_node
     from ..common.hexadecimal import hash_unless_file, read_hash

@@ -1,4 +1,4 @@
-"""`facechain node token`: named tokens for the programs that use a node's API."""
+"""`facechain node token` creates, lists and revokes named tokens for programs that use a node's API."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The section "Photographs of real people" of `facechain -h`."""
+"""Commands that anonymise photographs of real people."""

@@ -1,1 +1,1 @@
-"""What commands print about audits and expressions, as text for people and JSON for programs."""
+"""Formats the results of commands, such as audits, detections and receipts, as text and as JSON."""

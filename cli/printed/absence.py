@@ -1,7 +1,4 @@
-"""What a proof of absence says, as JSON and as lines for people.
-
-Owns words and layout. It decides nothing.
-"""
+"""Formats a checked proof that an image is not registered, as JSON and as text."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def absence_json(found: JudgedAbsence) -> dict[str, Any]:
-    """Return the answer for --json."""
+    """Return a checked proof of absence as the object that --json prints."""
     failure = found.verdict.failure
     return {
         "result": found.result.value,
@@ -34,7 +31,7 @@ def absence_json(found: JudgedAbsence) -> dict[str, Any]:
 
 
 def absence_lines(found: JudgedAbsence) -> list[str]:
-    """Return the answer for people."""
+    """Return a checked proof of absence as text lines."""
     from ...consensus.audit.search import moment
 
     word = Result(found.result.value).value.upper().replace("-", " ")

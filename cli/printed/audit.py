@@ -1,7 +1,4 @@
-"""What an audit found, as JSON and as lines for people.
-
-Owns words and layout. It decides nothing.
-"""
+"""Formats the result of an audit as JSON and as text. The result itself is decided in `node.client.auditing`."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ if TYPE_CHECKING:
 LOOK_BITS: Final = 256
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
-"""Of what a node can leave out unnoticed."""
+"""Printed instead of "none" when a node could have omitted withdrawals or attestations undetected."""
 
 HEADLINES: Final = {
     Result.VERIFIED: "claimed synthetic: registered, verified",
@@ -33,7 +30,7 @@ HEADLINES: Final = {
     Result.NOT_FOUND: "not registered on this network",
     Result.FAILED: "the evidence is not valid",
 }
-"""For an audit without a judgement."""
+"""Fallback headlines by result, for an audit whose `judgement` is None."""
 
 _VERIFIED: Final = re.compile(
     f"(?P<claim>claimed synthetic|{REPLACED_FACES})(?P<reproduced> and reproduced [^:]+)?: registered, verified"
@@ -41,14 +38,14 @@ _VERIFIED: Final = re.compile(
 
 
 def headline(audit: Audit) -> str:
-    """Return the one sentence that matters."""
+    """Return the one-line summary of an audit, in the wording that JSON and CSV output use."""
     if audit.judgement is None:
         return HEADLINES[audit.result]
     return audit.judgement.headline + ("" if audit.erased_by is None else "; the file was erased")
 
 
 def plain_headline(text: str) -> str:
-    """Return a headline for people. That of a verified image has a released wording, which JSON and CSV keep."""
+    """Reword the headline of a verified image for text output. JSON and CSV keep the original for compatibility."""
     found = _VERIFIED.match(text)
     if found is None:
         return text
@@ -57,7 +54,7 @@ def plain_headline(text: str) -> str:
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
-    """Return what was judged, and why."""
+    """Return the JSON fields with an audit's result, severity, headline and reasons."""
     found = audit.judgement
     return {
         "result": audit.result.value,
@@ -76,7 +73,7 @@ def judgement_json(audit: Audit) -> dict[str, Any]:
 
 
 def audit_json(audit: Audit) -> dict[str, Any]:
-    """Return an audit for --json."""
+    """Return an audit as the object that --json prints."""
     image, match = audit.image, _match_json(audit)
     search = None if audit.judgement is None else audit.judgement.search
     return {
@@ -115,7 +112,7 @@ def _match_json(audit: Audit) -> dict[str, Any] | None:
 
 
 def claim_json(claim: Claim) -> dict[str, Any]:
-    """Return one claim."""
+    """Return the JSON for one registration of the audited image, with the outcome of each check."""
     failure, judged = claim.verdict.failure, claim.judged
     return {
         "judged": None if judged is None else judged.result.value,
@@ -133,7 +130,7 @@ def claim_json(claim: Claim) -> dict[str, Any]:
 
 
 def story_json(story: Story) -> dict[str, Any]:
-    """Return the provenance of an image."""
+    """Return an image's provenance as JSON."""
     from ...consensus.records import NO_CLUSTER
 
     record = story.record
@@ -200,7 +197,7 @@ def _is_covered(story: Story) -> bool:
 
 
 def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[str]:
-    """Return an audit for people; `trust_option` names the network that counts in the command at hand."""
+    """Return an audit as text lines. `trust_option` is the calling command's option for the trusted network."""
     first = plain_headline(headline(audit))
     if audit.primary is not None and audit.primary.story is not None:
         original = audit.primary.story.record.pixel_hash.hex()
@@ -273,7 +270,7 @@ def _match_lines(audit: Audit) -> Iterator[str]:
 
 
 def verdict_lines(verdict: Verdict) -> list[str]:
-    """Return the checks as a table. Hashes are shortened, except in a failed check, where they may differ late."""
+    """Return the checks as a table. Hashes are shortened, except in a failed check, where any digit may differ."""
     return columns(
         ("CHECK", "RESULT", "DETAILS"),
         [

@@ -1,6 +1,6 @@
-"""The file that answers are written to, a line each: made, or gone on with.
+"""Writes the CSV or JSON Lines file of `facechain audit --out`, with one line for each image.
 
-Owns what is in it already, so that a repeated command asks about the rest only.
+An existing file is appended to, so that a repeated command audits only the images that have no line yet.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ JSON_SUFFIXES: Final = frozenset({".jsonl", ".ndjson"})
 
 
 class AuditFile:
-    """The answers of all runs."""
+    """An open `audit --out` file. `rows` holds the results of this run and of earlier ones."""
 
     def __init__(self, path: Path, file: BinaryIO) -> None:
-        """Read what an earlier run wrote, and cut off a line that it did not finish."""
+        """Read the results of earlier runs, and truncate an incomplete last line."""
         self._file = file
         self._is_csv = path.suffix.lower() == CSV_SUFFIX
         self._earlier = read_earlier(path, file, is_csv=self._is_csv)
@@ -39,14 +39,14 @@ class AuditFile:
             self._put(csv_heading())
 
     def has(self, name: str) -> bool:
-        """Tell whether there is an answer about a name, as it would be written."""
+        """Return whether the file already has a result for the image `name`."""
         written = cell(name) if self._is_csv else shown(name)
         # A spreadsheet may drop the apostrophe that keeps a cell from being a formula.
         forms = {written, shown(name), self._encoded(written).decode(self._earlier.encoding)}
         return not self._names.isdisjoint(forms)
 
     def add(self, item: Audited) -> None:
-        """Write an answer in the form that the file has; it is in the file when this returns."""
+        """Append a result in the file's existing format and encoding, and flush it."""
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
         self._put(csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item))
         self.rows.append(row_of(item))
@@ -61,7 +61,7 @@ class AuditFile:
 
 @contextmanager
 def open_audit_file(path: Path) -> Iterator[AuditFile]:
-    """Open or make the file; UsageError when its name tells no format, or something else is in it."""
+    """Open or create an `audit --out` file. Raises UsageError for an unknown suffix or unrelated content."""
     suffix = path.suffix.lower()
     if suffix != CSV_SUFFIX and suffix not in JSON_SUFFIXES:
         raise UsageError(f"--out must name a .csv or .jsonl file, not {str(path)!r}")

@@ -1,6 +1,7 @@
-"""A privacy record on one line: its statement, the attacks that succeed, and how many facts more there are.
+"""Summarises a model's privacy stage in one line: its guarantee and the attacks that succeeded.
 
-Owns words. All of it is the author's word: a fact that does not read as `privacy-report` writes it is only counted.
+The stage's details are the author's unverified claims. Details that are not in the format of `facechain
+privacy-report` are counted but not shown.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _GUARANTEE: Final = ("dp_delta", "dp_unit")
 
 
 def privacy_line(stage: Stage) -> str:
-    """Return what a privacy record comes to."""
+    """Return a one-line summary of a privacy stage's guarantee and membership inference results."""
     facts = dict(stage.details)
     parts, told = [stage.name], 0
     if all(name in facts for name in _GUARANTEE):
@@ -46,7 +47,7 @@ def privacy_line(stage: Stage) -> str:
 
 
 def _attacks(facts: Mapping[str, str]) -> list[tuple[str, str, float]]:
-    """Return name, area and lower end of its interval of each attack that was measured."""
+    """Return the name, the AUC and the lower bound of the AUC's confidence interval for each measured attack."""
     found = []
     for key, value in sorted(facts.items()):
         name, least = _INTERVAL.fullmatch(key), _LEAST.match(value)

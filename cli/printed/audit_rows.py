@@ -1,6 +1,6 @@
-"""Audits of many images as lines: for people, as JSON and as CSV.
+"""Formats the audits of many images with one line each, as text, JSON or CSV.
 
-Owns words and columns. Cells stay text in a spreadsheet, whatever a file is called.
+CSV cells are escaped, so that a spreadsheet never evaluates a file name as a formula.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 UNREADABLE: Final = "unreadable"
 UNPROVEN: Final = "unproven"
-"""Results of images that have no audit."""
+"""The result for an image whose audit ended with an error, other than an unreadable file."""
 
 COLUMNS: Final = (
     *("subject", "result", "exit_code", "headline", "pixel_hash", "file_hash", "network", "author", "batch"),
@@ -30,7 +30,7 @@ COLUMNS: Final = (
 )
 
 _FORMULA: Final = re.compile(r"(^|;)(\s*[=+\-@\uff1d\uff0b\uff0d\uff20])")
-"""What a spreadsheet may calculate: at the start of a cell, or of what it takes for one where `;` separates them."""
+"""Matches the start of a spreadsheet formula, also after `;`, which some locales treat as the delimiter."""
 
 _SEVERITY: Final = {
     ExitCode.OK: 0,
@@ -40,12 +40,12 @@ _SEVERITY: Final = {
     ExitCode.FAILED: 5,
 }
 _NO_ANSWER: Final = 3
-"""Of all other codes: the question is open."""
+"""The severity of every exit code that `_SEVERITY` does not list. These codes mean an inconclusive audit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """What counts of one answer in the end."""
+    """One image's name, result and exit code, from which the summary of a bulk command is computed."""
 
     subject: str
     result: str
@@ -53,7 +53,7 @@ class Row:
 
 
 def row_of(item: Audited) -> Row:
-    """Return the answer in short."""
+    """Reduce an image's audit to its name, result and exit code."""
     if item.audit is not None:
         result = item.audit.result.value
     else:
@@ -62,7 +62,7 @@ def row_of(item: Audited) -> Row:
 
 
 def shown(name: str) -> str:
-    """Return a name that can be written: file names may hold bytes that are no text, and line breaks."""
+    """Escape undecodable bytes and unprintable characters, such as line breaks, in a file name."""
     text = name.encode("utf-8", "backslashreplace").decode()
     if text.isprintable():
         return text
@@ -70,13 +70,13 @@ def shown(name: str) -> str:
 
 
 def text_line(item: Audited) -> str:
-    """Return an answer for people."""
+    """Return one image's audit as a line of text."""
     row = row_of(item)
     return f"{row.result.upper().replace('-', ' ')}  {row.subject}  {plain_headline(_headline(item))}"
 
 
 def json_line(item: Audited) -> str:
-    """Return an answer with all that `facechain audit --json` has."""
+    """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`."""
     row = row_of(item)
     found: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
     if item.audit is None:
@@ -87,12 +87,12 @@ def json_line(item: Audited) -> str:
 
 
 def csv_heading() -> str:
-    """Return the first line of a CSV file."""
+    """Return the header row of the CSV output."""
     return _csv(COLUMNS)
 
 
 def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str = ",") -> str:
-    """Return an answer as cells; a column that is not among `COLUMNS` stays empty."""
+    """Return one image's audit as a CSV row. A column that is not in `COLUMNS` is left empty."""
     row, audit = row_of(item), item.audit
     cells: dict[str, object] = {
         "subject": row.subject,
@@ -120,12 +120,12 @@ def csv_line(item: Audited, *, columns: Iterable[str] = COLUMNS, delimiter: str 
 
 
 def cell(value: object) -> str:
-    """Return a value as a cell that no spreadsheet takes for a formula."""
+    """Format a value for a CSV cell, with an apostrophe before anything that could start a formula."""
     return _FORMULA.sub(r"\1'\2", shown(str(value)))
 
 
 def summary(rows: Iterable[Row]) -> dict[str, Any]:
-    """Return how many there are of each result, and the gravest exit code."""
+    """Return the number of images with each result, and the most severe exit code."""
     results: Counter[str] = Counter()
     gravest = int(ExitCode.OK)
     for row in rows:
@@ -135,7 +135,7 @@ def summary(rows: Iterable[Row]) -> dict[str, Any]:
 
 
 def summary_line(content: dict[str, Any]) -> str:
-    """Return the summary for people."""
+    """Format the result of `summary` as one line of text."""
     counts = ", ".join(f"{count} {result}" for result, count in content["results"].items())
     return f"{content['audited']} audited: {counts or 'none'}"
 

@@ -1,4 +1,4 @@
-"""A compliance report, as lines for a terminal."""
+"""Formats the report of `facechain compliance` as text."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ INDENT: Final = " " * 7
 
 
 def compliance_lines(report: Compliance) -> list[str]:
-    """Return the verdict, then each measure with its state, its evidence and the command that shows it."""
+    """Return the verdict, then each measure with its state, its evidence and a command that demonstrates it."""
     names = [f"{row.name}{' (optional)' * row.is_optional}" for row in report.measures]
     width = max(map(len, names))
     lines = [*_wrapped(report.verdict, ""), ""]

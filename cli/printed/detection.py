@@ -1,4 +1,4 @@
-"""What a detection found, as JSON and as lines for people."""
+"""Formats the results of `facechain detect` as JSON and as text."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def detection_json(item: Detected) -> dict[str, Any]:
-    """Return an answer for programs."""
+    """Return one image's detection result as the object that --json prints."""
     told = {"picture": shown(item.name), "exit_code": int(item.exit_code)}
     if item.found is None:
         return {**told, "result": UNREADABLE, "headline": item.error, "layers": []}
@@ -24,7 +24,7 @@ def detection_json(item: Detected) -> dict[str, Any]:
 
 
 def detection_lines(item: Detected) -> list[str]:
-    """Return an answer about one image for people, signal by signal."""
+    """Return one image's detection result as text lines, with a table row for each signal."""
     if item.found is None:
         return [_line(item)]
     found = item.found
@@ -42,12 +42,12 @@ def detection_lines(item: Detected) -> list[str]:
 
 
 def detection_row(item: Detected, *, as_json: bool) -> str:
-    """Return an answer about one of many images in a line."""
+    """Return one image's detection result as a single line, for output about many images."""
     return json.dumps(detection_json(item)) if as_json else _line(item)
 
 
 def detection_summary(items: Sequence[Detected]) -> tuple[str, int]:
-    """Return how many there are of each result, and the gravest exit code."""
+    """Return a line with the number of images for each result, and the most severe exit code."""
     content = summary(
         Row(subject=item.name, result=_result(item), exit_code=int(item.exit_code)) for item in items
     )

@@ -1,6 +1,7 @@
-"""Reads the file of an earlier `audit --out`, also after a spreadsheet or an editor saved it in its own way.
+"""Parses the file of an earlier `audit --out`, even after a spreadsheet or an editor has saved it again.
 
-It finds the answers, and the form in which more are to be added. It changes nothing.
+It detects the encoding, delimiter, columns and line ending, so that new results can be appended in the same
+format. It never writes to the file.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from .audit_rows import COLUMNS, Row, csv_heading
 JSON_START: Final = '{"subject": '
 DELIMITERS: Final = ",;\t|"
 HEADING_LINES_MAX: Final = 20
-"""The heading is looked for this far down, below titles and Excel's `sep=` line."""
+"""How many lines are searched for the CSV header row, which may follow titles or Excel's `sep=` line."""
 
 _NEEDED: Final = ("subject", "result", "exit_code")
 _WHOLE_NUMBER: Final = re.compile(r"\s*(\d+)([.,]0*)?\s*")
@@ -31,21 +32,21 @@ _MARK: Final = "\ufeff"
 
 @dataclass(slots=True, kw_only=True)
 class EarlierAnswers:
-    """What a file holds, and how it is written."""
+    """The results in an existing `audit --out` file, and the format in which that file is written."""
 
     encoding: str
     rows: list[Row] = field(default_factory=list)
     line_end: str = "\n"
     delimiter: str = ","
     columns: tuple[str, ...] = ()
-    """Of a CSV file, in its order and with those that somebody added; empty while it has no heading."""
+    """The CSV file's column names in order, including any that the user added. Empty if it has no header row."""
     kept_bytes: int = 0
-    """Where the answers end. After it there is at most one line, which a killed command did not finish."""
+    """The byte offset at which the complete lines end. Only a line cut short by a killed command can follow."""
     needs_line_end: bool = False
 
 
 def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
-    """Read an open file from its start; UsageError, with the line, when it holds something else."""
+    """Parse an open `audit --out` file. Raises UsageError with the number of the first line that is not a result."""
     found = EarlierAnswers(encoding=_encoding_of(file))
     file.seek(0)
     errors = "replace" if found.encoding.startswith("utf-16") else "surrogateescape"
@@ -68,7 +69,7 @@ def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
 
 
 class _Lines:
-    """The lines of a file with any line end, and how many of them were understood."""
+    """Iterates over a file's lines, and records the size and line ending of those that were parsed successfully."""
 
     def __init__(self, text: Iterator[str], found: EarlierAnswers, errors: str) -> None:
         self._text = text
@@ -86,7 +87,7 @@ class _Lines:
 
     @property
     def is_ended(self) -> bool:
-        """Tell whether the line that was read last has its line end."""
+        """Whether the line that was read last ends with a line break."""
         return self._pending[-1].endswith(("\r", "\n"))
 
     @property
@@ -94,7 +95,7 @@ class _Lines:
         return self._kept + 1, self._pending[0].removeprefix(_MARK)
 
     def keep(self) -> None:
-        """Accept all that was read so far."""
+        """Mark all lines read so far as successfully parsed."""
         for line in self._pending:
             self._found.kept_bytes += len(line.encode(self._found.encoding, self._errors))
             end = line[len(line.rstrip("\r\n")) :]
@@ -104,7 +105,11 @@ class _Lines:
         self._pending.clear()
 
     def is_broken_off(self, start: str) -> bool:
-        """Tell whether only an unfinished last line is left. As the only line, it must begin as ours do."""
+        """Return whether the unparsed rest is one incomplete last line, which is safe to truncate.
+
+        If the file has no earlier results or header row, the line must match `start`, the beginning of our
+        output.
+        """
         if len(self._pending) != 1 or self.is_ended:
             return False
         line = self.first_not_kept[1]
@@ -159,7 +164,7 @@ def _row(subject: str, result: str, exit_code: str) -> Row:
 
 
 def _encoding_of(file: BinaryIO) -> str:
-    """Return UTF-16 by its byte-order mark, else UTF-8 if the file is that, else the code page of Excel's plain CSV."""
+    """Guess a file's encoding: UTF-16 if it has that byte-order mark, else UTF-8 if valid, else Excel's cp1252."""
     file.seek(0)
     marked = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(file.read(2))
     if marked is not None:

@@ -1,4 +1,4 @@
-"""What `facechain expression` prints: scores of labelled faces, distributions of faces without labels."""
+"""Formats the output of `facechain expression`: a classifier's scores and the distribution of its predictions."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
@@ -16,7 +16,7 @@ DIGITS = 4
 
 
 def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClassifier") -> dict[str, Any]:
-    """Return the JSON form of an evaluation; n, accuracy and macro_f1 come first."""
+    """Return a classifier's evaluation as JSON, starting with the keys n, accuracy and macro_f1."""
     from ...gan.expression.faces import PREPARATION, SELECTION
 
     return {
@@ -39,7 +39,7 @@ def scores_content(scores: "Scores", faces: "LabelledFaces", loaded: "LoadedClas
 
 
 def headline(scores: "Scores") -> dict[str, Any]:
-    """Return what an evaluation comes down to."""
+    """Return an evaluation's main figures: sample size, accuracy and macro-F1, with 95% intervals."""
     return {
         "n": scores.n,
         "accuracy": round(scores.accuracy, DIGITS),
@@ -50,7 +50,7 @@ def headline(scores: "Scores") -> dict[str, Any]:
 
 
 def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
-    """Return the tables of an evaluation for people."""
+    """Return an evaluation as text: the scores of each class, the confusion matrix and a summary."""
     names = [item.name for item in scores.per_class]
     classes = columns(
         ("class", "n", "precision", "recall", "F1"),
@@ -85,7 +85,7 @@ def score_lines(scores: "Scores", content: dict[str, Any]) -> list[str]:
 
 
 def distribution_content(found: "Distribution", classifier: bytes, written: list[str]) -> dict[str, Any]:
-    """Return the JSON form of a distribution."""
+    """Return the distribution of predicted expressions as JSON."""
     from ...gan.expression.distribution import NOTE
 
     return {
@@ -107,7 +107,7 @@ def distribution_content(found: "Distribution", classifier: bytes, written: list
 
 
 def distribution_lines(found: "Distribution", content: dict[str, Any]) -> list[str]:
-    """Return the table of a distribution for people."""
+    """Return the distribution of predicted expressions as a text table with a summary."""
     table = columns(
         ("class", "mean probability", "95%", "most probable for", "share", "95%"),
         (

@@ -1,4 +1,4 @@
-"""The marks of one image as lines for people."""
+"""Formats the manifests, labels and watermarks of one image as text, for `facechain read`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _Row = tuple[str, object]
 
 
 def marks_lines(marks: Mapping[str, Any]) -> list[str]:
-    """Return the lines for what `read_marks` and `read_watermarks` found."""
+    """Format the merged results of `read_marks` and `read_watermarks` as text lines."""
     rows = [
         *(() if marks["manifest"] is None else _manifest_rows(marks["manifest"])),
         ("source (IPTC field)", marks["source_field"]),

@@ -1,4 +1,4 @@
-"""What a role proof says about one height, as JSON and as lines for people."""
+"""Formats a checked role proof, which shows whether a key had a role at a given height, as JSON and as text."""
 
 from __future__ import annotations
 
@@ -17,27 +17,27 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleAnswer(JudgedRole):
-    """What a role file says about one height, ready to print."""
+    """A checked role proof, with methods that format it and give the command's exit code."""
 
     @classmethod
     def of(cls, judged: JudgedRole) -> Self:
-        """Return the printable form of a judgement."""
+        """Copy a `JudgedRole` into this printable subclass."""
         return cls(**{field.name: getattr(judged, field.name) for field in fields(judged)})
 
     @property
     def exit_code(self) -> ExitCode:
-        """Return what a shell is told: 0 had the role, 1 had it not, 8 that nothing vouches for the chain."""
+        """The exit code: 0 if the key had the role, 1 if it did not, and 8 if there is no trust anchor."""
         if not self.vouched:
             return ExitCode.UNVOUCHED
         return ExitCode.OK if self.held else ExitCode.NOT_FOUND
 
     @property
     def word(self) -> str:
-        """What the proof says."""
+        """The result as a JSON value: `held` if the key had the role, otherwise `not-held`."""
         return "held" if self.held else "not-held"
 
     def json(self) -> dict[str, Any]:
-        """Return the answer for --json."""
+        """Return the result as the object that --json prints."""
         proof, entry = self.file.proof, self.verdict.entry
         return {
             "result": self.word if self.vouched else "unvouched",
@@ -56,7 +56,7 @@ class RoleAnswer(JudgedRole):
         }
 
     def lines(self) -> list[str]:
-        """Return the answer for people."""
+        """Return the result as text lines."""
         proof, verdict = self.file.proof, self.verdict
         spans = [
             f"{start} on" if until == 2**64 - 1 else f"{start} to {until - 1}"
@@ -105,7 +105,7 @@ def judge(
     headers: HeaderChain | LightClient | None,
     must_vouch: bool = False,
 ) -> RoleAnswer:
-    """Return what `judge_role` finds, ready to print."""
+    """Check a role proof with `judge_role`, and return the result in printable form."""
     return RoleAnswer.of(
         judge_role(file, height=height, trusted=trusted, headers=headers, must_vouch=must_vouch)
     )

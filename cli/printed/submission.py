@@ -1,4 +1,4 @@
-"""The receipt of a batch, as lines for people."""
+"""Formats the receipt of a submitted batch as text."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ if TYPE_CHECKING:
 
 
 def receipt_lines(receipt: SubmissionReceipt) -> list[str]:
-    """Return a receipt for people. A batch of one part is named by the id that other commands take."""
+    """Return a batch's receipt as text lines.
+
+    A batch that fits in one statement is shown with that statement's id, which other commands accept. A
+    larger one is shown with its group id.
+    """
     ids = [item.id for item in receipt.parts if item.id is not None]
     rows: list[tuple[str, object]] = [
         ("batch", ids[0].hex()) if len(ids) == len(receipt.parts) == 1 else ("group", receipt.group.hex()),

@@ -1,1 +1,1 @@
-"""The producer's commands: training, generating, clustering and their reports."""
+"""Commands that train and evaluate generators, and that generate and cluster synthetic faces."""

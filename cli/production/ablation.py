@@ -1,4 +1,4 @@
-"""`facechain ablation`: what attention, smoothed labels and the space of the clusters change."""
+"""`facechain ablation` measures the effect of self-attention, label smoothing and the clustering's feature space."""
 
 from pathlib import Path
 from typing import Any

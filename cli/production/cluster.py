@@ -1,4 +1,4 @@
-"""`facechain cluster`: faces into clusters, with charts."""
+"""`facechain cluster` sorts faces into clusters by mini-batch k-means, and draws charts of the result."""
 
 from dataclasses import replace
 from pathlib import Path

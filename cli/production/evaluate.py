@@ -1,4 +1,4 @@
-"""`facechain evaluate`: every figure about a generator, with its interval."""
+"""`facechain evaluate` measures a generator's image quality and speed, with confidence intervals."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,4 +1,4 @@
-"""`facechain expression`: train, measure and apply the seven-class classifier of facial expression."""
+"""`facechain expression` trains, evaluates and applies a classifier of seven facial expressions."""
 
 import dataclasses
 from pathlib import Path
@@ -150,7 +150,7 @@ def train(
 
 
 def _resolve(preset: str, *, seed: int, **given: float | None) -> "ExpressionConfig":
-    """Return the preset with what was given in place of its own values."""
+    """Return the preset's configuration, overridden by the seed and by the options that are not None."""
     from ...gan.expression.config import find_preset
 
     changes: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
@@ -242,7 +242,7 @@ def evaluate(
 def _without_copies(
     found: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
 ) -> dict[str, Any]:
-    """Return the scores of images that are no copies of the set's training images, where there are such copies."""
+    """Score only the images that are not exact copies of training images. Return {} if that does not apply."""
     from ...gan.expression.faces import TRAINING
     from ...gan.expression.scores import score
 

@@ -1,4 +1,4 @@
-"""`facechain generate`: synthetic faces as PNG files."""
+"""`facechain generate` writes synthetic faces as PNG files, without filtering or registering them."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""`facechain privacy-report`, and the options of `facechain train` that make training private."""
+"""Defines `facechain privacy-report`, and the differential privacy options of `facechain train`."""
 
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -19,7 +19,7 @@ UNITS = ("image", "identity")
 
 
 def dp_options(command: Command) -> Command:
-    """`--dp-epsilon`, `--dp-delta` and `--dp-unit`, handed on under these names."""
+    """Add `--dp-epsilon`, `--dp-delta` and `--dp-unit`, passed to the command as three keyword arguments."""
     for option in (
         click.option(
             "--dp-unit",
@@ -47,7 +47,7 @@ def dp_options(command: Command) -> Command:
 def with_privacy(
     config: "TrainingConfig", *, epsilon: float | None, delta: float | None, unit: str | None
 ) -> "TrainingConfig":
-    """Return `config` with the budget that was asked for, if one was; refuses half of a request."""
+    """Return `config` with the requested privacy budget. Raises UsageError for `delta` or `unit` without `epsilon`."""
     import dataclasses
 
     from ...gan.model.config import PrivacyConfig, PrivacyUnit
@@ -63,7 +63,7 @@ def with_privacy(
 
 
 def made_private(config: "TrainingConfig") -> "TrainingConfig":
-    """Return `config` without what private training cannot have, and say what that was."""
+    """If `config` has a privacy budget, turn off the features that private training cannot use, and report them."""
     from ...gan.training.private.recipe import changes, private_recipe
 
     if not config.privacy.active:
@@ -189,7 +189,7 @@ def _row(attack: "Attack") -> tuple[str, ...]:
 
 
 def _bound(report: "PrivacyReport") -> list[tuple[str, ...]]:
-    """What the guarantee excludes, under the columns of what was found."""
+    """Return the table row with the highest true positive rates that the (ε, δ) guarantee allows any attack."""
     found = [f"at most {share:.2%}" for share in report.bounds.values()]
     name = f"any attack, by ε and δ per {report.guarantee.get('dp_unit')}"
     return [(name, "", "", "", "", "", *found)] if found else []

@@ -1,4 +1,4 @@
-"""`facechain produce`: generate, filter, cluster, store and submit in one go."""
+"""`facechain produce` generates, filters, clusters, stores and registers a batch of faces."""
 
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
@@ -63,7 +63,7 @@ STORE_FOLDER = "images"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Reference:
-    """Real faces that nothing released may resemble; none when there are no faces."""
+    """The options of the release filter. `faces` is the training data set, or None to filter nothing."""
 
     faces: Path | None
     filter_kind: str
@@ -79,7 +79,7 @@ class _Reference:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Batch:
-    """What the batch is to be."""
+    """The options that define the batch: its size, seed, clustering and visibility."""
 
     count: int
     seed: str | None
@@ -90,7 +90,7 @@ class _Batch:
     model_statement: str | None
 
     def options(self) -> "ProduceOptions":
-        """Return the same as the producer takes it, with a seed if none was given."""
+        """Convert these options to `ProduceOptions`, drawing a random seed if none was given."""
         from ...gan.batch.provenance import ProduceOptions
 
         return ProduceOptions(
@@ -105,7 +105,7 @@ class _Batch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Cluster:
-    """Where images are computed: here (`local`), or on the workers of a Ray cluster."""
+    """The options that choose whether images are generated in this process or on a Ray cluster."""
 
     engine: str
     workers: int | None
@@ -221,7 +221,7 @@ class _Cluster:
 @gathered("cluster", _Cluster, "engine", "workers", "ray_address")
 @gathered("reference", _Reference, "faces", "filter_kind", "false_match_rate", "holdout_share")
 @target_options
-@settled_interpreter()  # torch and scikit-learn bring many objects, and two threads work side by side
+@settled_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
     *,
     asked: _Batch,
@@ -291,7 +291,7 @@ def _marker(
     key: str | None,
     watermarks: "Watermarks | None",
 ) -> "AbstractContextManager[Marker]":
-    """Return what signs marks that lead to the registration."""
+    """Open a `Marker` whose manifests name the network, the author's key and the generator."""
     from ...media.marks.manifest import Origin
     from ...node.client.submitting.authoring import known_network
 
@@ -301,7 +301,10 @@ def _marker(
 
 
 def _annotator(device: "Device") -> "Callable[[Path], object]":
-    """Load the classifier before anything is rendered; return what annotates the finished folder."""
+    """Return a function that writes the predicted expressions into a finished batch folder.
+
+    The classifier is loaded now, so that a failure to load it comes before any image is generated.
+    """
     from ...gan.expression.annotation import annotate_batch
     from ...gan.expression.checkpoints import load_classifier
 
@@ -343,7 +346,7 @@ def _report(
 def _check_options(
     *, model_statement: str | None, submit: bool, key: str | None, data_dir: "DataDir"
 ) -> None:
-    """Refuse before anything is rendered what would fail after it."""
+    """Check the key and --model-statement early, so that a mistake is reported before any image is generated."""
     from ...gan.stages import is_statement_id
 
     if submit and key is None:
@@ -375,7 +378,7 @@ def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "Releas
 def _ray_work(
     loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _Reference
 ) -> "RayWork":
-    """Tell workers what to do; each of them builds the filter itself."""
+    """Return the job description for Ray workers. Each worker builds its own release filter from it."""
     from ...gan.batch.ray_engine import RayWork
     from ...gan.batch.references import open_reference_filter
 
@@ -401,7 +404,7 @@ def _ray_work(
 
 @contextmanager
 def _engine(work: "RayWork | None", cluster: _Cluster) -> "Iterator[Engine | None]":
-    """Join or start a cluster when there is work for one; without, the batch is computed in this process."""
+    """Join or start a Ray cluster and yield an engine for `work`. Without `work`, yield None to compute locally."""
     if work is None:
         yield None
         return

@@ -1,4 +1,4 @@
-"""`facechain report`: one page about a run."""
+"""`facechain report` writes an HTML page with the paper's tables and figures for a training run."""
 
 import time
 from pathlib import Path
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 DEFAULT_WATTS = 100.0
 MINING_BLOCKS_MAX = 10_000
-"""Some five minutes on one core."""
+"""The limit of --mining-blocks. Mining this many takes about five minutes on one core."""
 CHUNK = 2**20
-"""Nonces of one call; the search stops at the first hit."""
+"""The number of nonces in one search call. A call returns early when it finds a valid nonce."""
 SEARCHER = "facechain.node.mining.search on one core"
 
 
@@ -114,14 +114,17 @@ def report(
 
 
 def _unseen(run: Path, faces: Path) -> "Pixels":
-    """Photographs of people that the run held out, one of each as far as they go."""
+    """Return photographs of the people who were held out from training, each of a different person if possible."""
     from ...gan.report.unseen import unseen_faces
 
     return unseen_faces(run, lambda side: load_faces(faces, side))
 
 
 def mine_blocks(count: int) -> "MinedBlocks":
-    """Mine `count` headers, each on the one before, at the paper's four zeros. Bodies are empty and nothing is sealed."""
+    """Time the mining of `count` chained headers at the paper's difficulty of four leading hex zeros.
+
+    The blocks have no bodies and are not signed.
+    """
     from ...consensus.block import HEADER_VERSION, Header
     from ...consensus.params import Params
     from ...consensus.work import target_to_bits

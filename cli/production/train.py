@@ -1,4 +1,4 @@
-"""`facechain train`: a generator from a data set of real faces."""
+"""`facechain train` trains a generator on a data set of real faces."""
 
 import dataclasses
 import os
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from ...gan.training.start import Start
 
 SETTINGS = ("preset", "images", "seed", "holdout_share", "dp_epsilon", "dp_delta", "dp_unit")
-"""Options that decide the weights."""
+"""The options that affect the trained weights. A resumed run keeps its original values for them."""
 
 PRESETS = (
     "ppsa-plus",
@@ -40,7 +40,7 @@ PRESETS = (
     "tiny",
 )
 IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
-"""The presets whose rate of learning is too low for random weights."""
+"""The fine-tuning presets, which need --from: their learning rate is too low to train from random weights."""
 
 
 @click.command(
@@ -177,7 +177,7 @@ def train(
 
 @contextmanager
 def _group(out: Path, device: str) -> "Iterator[Group]":
-    """Join the processes that train together; the first of them holds the run folder."""
+    """Join the distributed training group. The leading process locks the run folder."""
     from ...gan.training.distributed import open_group
     from ...gan.training.run_lock import held
 
@@ -186,7 +186,7 @@ def _group(out: Path, device: str) -> "Iterator[Group]":
 
 
 def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_json: bool) -> bool:
-    """Train to the end, and show the result once for all processes; False when the run was stopped."""
+    """Run the training and print its result in the leading process. Return False if it was interrupted."""
     if run.group.leads:
         _announce(run)
     result = _run(run, checkpoint_images)
@@ -204,7 +204,7 @@ def _own_settings(folder: Path) -> "OwnSettings | None":
 
 
 def _tell_overruled(own: "OwnSettings", weights: "Start | None", assignments: tuple[str, ...]) -> None:
-    """Say in a line, once for all processes, which options of this command line a run does not follow that goes on."""
+    """Report which of the given options a resumed run ignores in favour of its saved settings. Only rank 0 prints."""
     if int(os.environ.get("RANK", "0")):
         return
     context = click.get_current_context()

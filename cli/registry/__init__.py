@@ -1,1 +1,1 @@
-"""Commands that register images and audit them."""
+"""Commands that register, audit, withdraw and erase images."""

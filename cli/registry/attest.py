@@ -1,4 +1,4 @@
-"""`facechain attest`: an auditor says on the chain that it rendered a registered image again."""
+"""`facechain attest` regenerates a registered image, and records on the chain that the pixels matched."""
 
 from __future__ import annotations
 

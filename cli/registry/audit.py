@@ -1,4 +1,4 @@
-"""`facechain audit`: is this image registered, by whom, and is it unaltered?"""
+"""`facechain audit` finds out whether an image is registered and by whom, and verifies the node's evidence."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from ..common.rendering import Means
 
 __all__ = ("audit", "run_audit", "trusted_network", "verify")
-"""The last three were here in release 0.1.0."""
+"""All names but `audit` are re-exported because release 0.1.0 defined them in this module."""
 
 _RENDERED: Final = {
     True: "exactly the registered pixels",

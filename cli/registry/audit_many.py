@@ -1,4 +1,4 @@
-"""`facechain audit` of many images: one process, one client, a line for each image and one exit code."""
+"""Implements `facechain audit` for many images, with one line of output for each and one overall exit code."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 
 STANDARD_INPUT: Final = "-"
 LIST_BYTES_MAX: Final = 2**27
-"""Of the list on standard input: two million hashes."""
+"""The largest list that is accepted on standard input. It has room for two million hashes."""
 
 
 def is_many(subjects: Sequence[str]) -> bool:
-    """Tell whether more than one image may be meant."""
+    """Return whether the arguments can name several images: more than one argument, `-`, a folder or an archive."""
     from ...media.files.finder import holds_many
 
     return len(subjects) > 1 or subjects[0] == STANDARD_INPUT or holds_many(Path(subjects[0]))
@@ -44,10 +44,10 @@ def audit_many(
     data_dir: DataDir,
     as_json: bool,
 ) -> int:
-    """Audit all that the subjects name, write the answers, and return the gravest exit code.
+    """Audit every image that `subjects` name, print or save the results, and return the most severe exit code.
 
     Raises:
-        CommandError: the node fails, or the file is none of an audit. What was written stays.
+        CommandError: a request failed, or `out` has unrelated content. Results already written are kept.
     """
     from ...node.client.auditing.many import audit_each
     from ...node.client.base.access import ask_node
@@ -62,7 +62,7 @@ def audit_many(
         file = None if out is None else stack.enter_context(open_audit_file(out))
         rows: list[Row] = [] if file is None else file.rows
         total = sum(1 for _ in _left(given, file, say_left_out))
-        # On a terminal, the answers themselves show how far it is.
+        # Results that are printed to a terminal already show the progress.
         progress = None if file is None and sys.stdout.isatty() else stack.enter_context(bars())
 
         async def run(client: NodeApi) -> None:
@@ -87,7 +87,7 @@ def audit_many(
 
 
 def _given(subject: str) -> Iterator[Path | str]:
-    """Yield a path or a hash; of standard input, one for each line."""
+    """Yield `subject` as a path or a hash. For `-`, yield one for each line of standard input."""
     lines = [subject]
     if subject == STANDARD_INPUT:
         lines = [line for line in _read_list() if line.strip()]
@@ -96,7 +96,7 @@ def _given(subject: str) -> Iterator[Path | str]:
 
 
 def _read_list() -> list[str]:
-    """Return the lines of standard input, also as Windows saves them; UsageError when it holds no list."""
+    """Return the lines of standard input, accepting Windows encodings. Raises UsageError for binary or huge input."""
     from ...node.settings.text_files import decode_text
 
     data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
@@ -114,7 +114,7 @@ def _read_list() -> list[str]:
 def _left(
     given: Sequence[Path | str], file: AuditFile | None, on_left_out: Callable[[LeftOut], None] | None = None
 ) -> Iterator[Asked]:
-    """Yield what has no answer yet, each name once."""
+    """Yield each image that has no result in `file` yet, skipping repeated names."""
     from ...node.client.auditing.asked import each_asked
 
     seen: set[str] = set()

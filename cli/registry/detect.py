@@ -1,4 +1,4 @@
-"""`facechain detect`: is this image marked or registered as AI-generated, and who says so?"""
+"""`facechain detect` checks whether an image is marked or registered as AI-generated, and who claims so."""
 
 from __future__ import annotations
 

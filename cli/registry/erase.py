@@ -1,4 +1,4 @@
-"""`facechain erase`: have every node delete the files of an image or a batch."""
+"""`facechain erase` submits a statement that makes every node delete the files of an image or a batch."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`facechain headers`: a chain of headers of one's own, whose seals are proven authorised."""
+"""`facechain headers` downloads and verifies block headers, which serve as a trust anchor for offline proofs."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def sync(*, out: Path, network: str | None, api: str, data_dir: DataDir, as_json
 
 
 def chain_json(chain: HeaderChain) -> dict[str, Any]:
-    """Return what a chain of headers comes to, for --json."""
+    """Return a header chain's network and tip as the object that --json prints."""
     tip, genesis = chain.client.tip, chain.client.genesis
     return {
         "network": genesis.network_id.hex(),

@@ -1,4 +1,4 @@
-"""`facechain retract`: an author or an administrator withdraws a batch, one image of it, or a stage."""
+"""`facechain retract` lets an author or an administrator withdraw a batch, one of its images, or a stage."""
 
 from __future__ import annotations
 

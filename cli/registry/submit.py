@@ -1,4 +1,4 @@
-"""`facechain submit`: sign a batch of images and hand it to a node, losing nothing on the way."""
+"""`facechain submit` signs a batch of images and sends it to a node. An interrupted submission can be resumed."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ __all__ = (
     "submit_batch_folder",
     "target_options",
 )
-"""All of them were here in release 0.1.0."""
+"""These names are re-exported because release 0.1.0 defined them in this module."""
 
 
 @click.command(
@@ -167,7 +167,7 @@ def submit(
 
 
 def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) -> None:
-    """Deliver every group that is not finished; the first failure is raised after all were tried."""
+    """Send every unfinished batch in the outbox. If any fails, try the rest and then raise the first error."""
     from ...node.client.submitting.outbox import Outbox
     from ...node.client.submitting.sequence import unfinished
 
@@ -212,7 +212,7 @@ def _describe(
     upload: bool,
     as_json: bool,
 ) -> None:
-    """Print what would be submitted."""
+    """Print a summary of the batch for --dry-run, without signing or sending anything."""
     from ...node.client.batch.choices import choose
     from ...node.client.batch.named_model import with_model
     from ...node.client.submitting.submission import make_draft, records_per_part, split

@@ -1,4 +1,4 @@
-"""`facechain outbox`: the batches that were submitted from this data directory."""
+"""`facechain outbox` lists and drops the batches that were submitted from this data directory."""
 
 from __future__ import annotations
 

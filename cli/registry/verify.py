@@ -1,4 +1,4 @@
-"""`facechain verify`: check a proof file, without a node and without a network."""
+"""`facechain verify` checks a proof file offline, without contacting a node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`facechain checkpoint`: administrators vouch for blocks, so that no chain forks off below them."""
+"""`facechain checkpoint` lets administrators sign blocks as final, so that no reorganisation can replace them."""
 
 from __future__ import annotations
 
@@ -146,7 +146,7 @@ def witness(
 
 
 async def _witness(api: str, author: Author, data_dir: DataDir, **how: Any) -> None:
-    """Run a witness until a signal comes."""
+    """Sign checkpoints automatically until SIGINT or SIGTERM arrives."""
     from ...node.client.base.access import api_token
     from ...node.client.base.api import NodeApi
     from ...node.client.witnessing.witness import Witness

@@ -1,4 +1,4 @@
-"""`facechain key`: make, list, show, export, import and rotate ledger keys. A private key is never printed."""
+"""`facechain key` creates, lists, exports, imports and rotates signing keys. It never prints a private key."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ...node.settings.data_dir import DataDir
 
 NAME_ARGUMENT = click.argument("name")
-"""The name of a key in the data directory."""
+"""The click argument for the name of a key in the data directory."""
 
 UNPROTECTED = "warning: key {name} has no passphrase: anyone who can read {path} can sign with it"
 

@@ -1,4 +1,4 @@
-"""`facechain role`: propose, approve and list roles. Rights change by administrators' statements on the chain."""
+"""`facechain role` proposes, approves, lists and proves roles. Administrators change roles by voting on the chain."""
 
 from __future__ import annotations
 
@@ -294,7 +294,7 @@ def _proposal(
 
 
 def _checked(payload: RoleProposal) -> RoleProposal:
-    """Return the payload; UsageError when its parts do not go together."""
+    """Validate a proposal by encoding and decoding it. Raises UsageError if its fields are inconsistent."""
     from ...consensus.base.errors import DecodeError
 
     try:

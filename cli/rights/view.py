@@ -1,4 +1,4 @@
-"""`facechain view`: a viewer's key, grants of the content keys of private batches, and the images that they open."""
+"""`facechain view` creates viewers' keys, grants access to encrypted batches, and decrypts their images."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""`facechain testnet`: a network of several nodes on this machine."""
+"""`facechain testnet` runs a network of several node processes on this machine."""
 
 from typing import TYPE_CHECKING
 
 from ...old_paths import names_of
 
-if not TYPE_CHECKING:  # names that are looked up as the program runs would hide mistakes from a type checker
+if not TYPE_CHECKING:  # a module-level __getattr__ would hide misspelt names from type checkers
     __getattr__ = names_of(__name__)

@@ -1,7 +1,6 @@
-"""Branches: which different tips the nodes of a test network have, and where they part.
+"""Compares the tips of a test network's nodes, to find competing branches and their fork points.
 
-Owns the comparison. What it asks the nodes for grows with the logarithm of a fork's depth, so that it can be done
-every second.
+The number of requests grows with the logarithm of a fork's depth, so the comparison can run every second.
 """
 
 from __future__ import annotations
@@ -26,28 +25,28 @@ Differs = Callable[[int], Awaitable[bool]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Branch:
-    """A tip that no other node's chain goes on from, and the nodes on the way to it."""
+    """A chain whose tip no other node has built on, with the nodes that follow that chain."""
 
     height: int
     tip: bytes
     nodes: Mapping[str, int]
-    """Nodes whose tip is on this branch, and by how many blocks each is behind: 0 is at the tip."""
+    """Maps each node on this branch to the number of blocks by which it trails the branch's tip."""
     fork_height: int | None = None
-    """Height of the last block that it shares with the main branch; None on the main branch, and while not known."""
+    """The height of the last block shared with the main branch. None for the main branch, or if unknown."""
     fork_hash: bytes | None = None
 
     @property
     def depth(self) -> int | None:
-        """Blocks above the fork point: what its nodes take off when they change to the main branch."""
+        """The number of blocks above the fork point, which a switch to the main branch would undo."""
         return None if self.fork_height is None else self.height - self.fork_height
 
     def joined_by(self, tip: Tip) -> Branch:
-        """Return the branch with the nodes of a tip that is one of its blocks."""
+        """Return a copy of this branch with the nodes of `tip` added. `tip` must be a block of this branch."""
         behind = self.height - tip.height
         return replace(self, nodes={**self.nodes, **dict.fromkeys(tip.nodes, behind)})
 
     def to_json(self) -> dict[str, Any]:
-        """Return what `--json` says of it."""
+        """Return the branch as the object that --json prints."""
         return {
             "height": self.height,
             "tip": self.tip.hex(),
@@ -60,19 +59,19 @@ class Branch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tip:
-    """A tip as nodes have it."""
+    """A block, and the names of the nodes whose chains end in it."""
 
     height: int
     hash: bytes
     nodes: tuple[str, ...]
 
     def as_branch(self) -> Branch:
-        """Return a branch that ends here."""
+        """Return a branch that ends in this tip."""
         return Branch(height=self.height, tip=self.hash, nodes=dict.fromkeys(self.nodes, 0))
 
 
 def branches_of(views: Sequence[NodeView]) -> tuple[Branch, ...]:
-    """Return the branches of all nodes that answer; the first one is the main one, with the most work."""
+    """Group the responding nodes into branches. The first is the main branch, which has the most work."""
     tips = _tips(views)
     if len(tips) < 2:
         return tuple(tip.as_branch() for tip in tips)
@@ -80,7 +79,7 @@ def branches_of(views: Sequence[NodeView]) -> tuple[Branch, ...]:
 
 
 def _tips(views: Sequence[NodeView]) -> tuple[Tip, ...]:
-    """Return all different tips, that of the most work first and one of more nodes before another of the same work."""
+    """Return the nodes' distinct tips, sorted by chain work and then by number of nodes, highest first."""
     nodes: defaultdict[tuple[int, int, bytes], list[str]] = defaultdict(list)
     for view in views:
         if view.status is not None:
@@ -91,7 +90,7 @@ def _tips(views: Sequence[NodeView]) -> tuple[Tip, ...]:
 
 
 async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branch, ...]:
-    """Put each tip on a branch of more work where it is one of its blocks, else let it begin one."""
+    """Add each tip to the first branch that contains its block, or start a new branch. `tips` are sorted by work."""
     from ...node.client.base.api import NodeApi
 
     found: list[Branch] = []
@@ -110,7 +109,7 @@ async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branc
 
 
 async def _place_of(tip: Tip, clients: Sequence[NodeApi]) -> int | None:
-    """Return the place of the first of these nodes that has the tip in its chain."""
+    """Return the index of the first client whose node has `tip` in its chain, or None."""
     for place, client in enumerate(clients):
         with suppress(CommandError):
             if await _hash_at(client, tip.height) == tip.hash:
@@ -119,7 +118,7 @@ async def _place_of(tip: Tip, clients: Sequence[NodeApi]) -> int | None:
 
 
 async def _with_fork_point(branch: Branch, main: Branch, clients: Sequence[NodeApi]) -> Branch:
-    """Return the branch with its fork point; without one when a node does not answer, or reorganises meanwhile."""
+    """Return `branch` with its fork point from `main` filled in, or unchanged if a request to a node fails."""
     trunk, side = clients[0], clients[-1]
 
     async def differs(height: int) -> bool:
@@ -135,17 +134,17 @@ async def _with_fork_point(branch: Branch, main: Branch, clients: Sequence[NodeA
 
 
 class Agreement:
-    """Nodes come to agree: all hold the block that was the best tip at the first look.
+    """Detects that nodes have converged: all have the block that was the best tip at the first poll.
 
-    Where blocks come faster than they spread, as on a ring of twenty, there may never be an instant with one tip only.
+    Waiting for identical tips would not work. If blocks are mined faster than they spread, as on a ring of
+    twenty nodes, the tips may never be equal at the same instant.
     """
 
     def __init__(self) -> None:
-        """Nothing was looked at."""
         self._goal: Tip | None = None
 
     async def reached(self, views: Sequence[NodeView]) -> bool:
-        """Tell whether all of these nodes answer and agree; the best tip is chosen anew when no node holds it any more."""
+        """Return whether all nodes answer and have the target block. If none has it any more, choose a new target."""
         found = _tips(views)
         if not found or any(view.status is None for view in views):
             return False
@@ -171,9 +170,9 @@ async def _holds(url: str, goal: Tip) -> bool:
 
 
 async def fork_height(top: int, differs: Differs) -> int:
-    """Return the greatest height up to `top` at which two chains do not differ; block 0 they share.
+    """Return the greatest height up to `top` at which two chains have the same block. They share block 0.
 
-    The steps down double, and the last one is then halved again and again.
+    The search steps back in doubling strides, and then bisects the last stride.
     """
     same, step = top, 1
     different = top + 1
@@ -189,7 +188,7 @@ async def fork_height(top: int, differs: Differs) -> int:
 
 
 async def _hash_at(client: NodeApi, height: int) -> bytes | None:
-    """Return the hash at a height of a node's chain; None above its tip."""
+    """Return the hash of a node's block at `height`, or None if its chain is shorter."""
     try:
         return (await client.block(height)).hash
     except NotFoundError:

@@ -1,7 +1,4 @@
-"""`facechain testnet`: a network of several nodes on this machine, for trying things out.
-
-Owns the commands and what they print; `network` does the work.
-"""
+"""Defines the `facechain testnet` commands and their output. `TrialNetwork` manages the node processes."""
 
 from __future__ import annotations
 
@@ -160,7 +157,7 @@ def up(
 
 
 def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: bool) -> None:
-    """Start the nodes, do what the scenario says, and wait for the end, unless the network is to be kept."""
+    """Start the nodes and play the scenario. Unless `keep` is set, wait for Ctrl-C and then take the network down."""
     live = sys.stdout.isatty() and not as_json and not keep
     say(f"starting {_nodes(network)} in {network.record.root}")
     network.start_all()
@@ -175,7 +172,7 @@ def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: b
             _explain(network, keep=True)
             network.keep()
             return
-        with suppress(KeyboardInterrupt, NotFoundError):  # the second one: another command took it down
+        with suppress(KeyboardInterrupt, NotFoundError):  # NotFoundError: another command took it down
             if not live:
                 _explain(network, keep=False)
             _watch(network, look, tell)
@@ -185,7 +182,7 @@ def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: b
 def _play(
     network: TrialNetwork, steps: Sequence[Step], look: Callable[[], None], tell: Callable[[str], None]
 ) -> None:
-    """Do the steps of a scenario when their time comes, looking at the network in between."""
+    """Run each step of a scenario after its delay, refreshing the network's status while waiting."""
     for step in steps:
         due = time.monotonic() + step.after_seconds
         while (left := due - time.monotonic()) > 0:
@@ -196,7 +193,7 @@ def _play(
 
 
 def _take(network: TrialNetwork, step: Step) -> None:
-    """Do one step of a scenario; CheckFailedError when what it waits for does not come."""
+    """Run one step of a scenario. Raises CheckFailedError if a step that waits times out."""
     from .scenario import Deed
 
     if step.deed is Deed.PARTITION:
@@ -326,12 +323,12 @@ def _nodes(network: TrialNetwork) -> str:
 
 
 def _clear(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
-    """Take down a network in `root` whose owner, the process that runs it in the foreground, is ours to clear after."""
+    """Take down the network in `root` if `is_ours` accepts its owner, the `testnet up` process that ran it."""
     from .network import TrialNetwork
 
     try:
         network = TrialNetwork.open(root)
-    except CommandError:  # there is none, or another's file
+    except CommandError:  # the folder holds no test network
         return
     owner = network.record.owner
     if owner is not None and is_ours(owner):
@@ -341,7 +338,7 @@ def _clear(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
 
 
 def _watch(network: TrialNetwork, look: Callable[[], None], tell: Callable[[str], None]) -> None:
-    """Look at the network and tell of nodes that end, for ever."""
+    """Refresh the network's status in an endless loop, and report nodes that stop or start again."""
     running = {node.name for node in network.nodes if network.runs(node.name)}
     while True:
         look()
@@ -359,7 +356,7 @@ def _watch(network: TrialNetwork, look: Callable[[], None], tell: Callable[[str]
 
 
 def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeView, ...]:
-    """Print the network: as JSON, drawn on a terminal, or in plain columns for programs; return what was seen."""
+    """Poll the nodes, print their status and return it. The format is JSON, a terminal table or plain columns."""
     from . import view as testnet_view
     from .branches import branches_of
 
@@ -384,7 +381,7 @@ def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeView, ...]:
 
 @contextmanager
 def _screen(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], Callable[[str], None]]]:
-    """Yield what draws the network anew in the same place, and what prints a line above it."""
+    """Yield two functions: one redraws the live status table in place, and the other prints a line above it."""
     from rich.live import Live
     from rich.text import Text
 
@@ -405,7 +402,7 @@ def _screen(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], Callabl
 
 
 def _explain(network: TrialNetwork, *, keep: bool) -> None:
-    """Say how to use the network and how to end it."""
+    """Print instructions for using and stopping the test network."""
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):
         say("no node mines, so the height stays 0; add --mine to make the first node mine")

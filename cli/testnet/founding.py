@@ -1,7 +1,7 @@
-"""Founding a test network: keys, genesis and one data directory for each node.
+"""Creates a test network's keys, genesis file and data directories.
 
-Owns who the people of a test network are. Their keys have no passphrase, in folders of mode 0700: what such
-a network says is worth nothing outside it.
+The keys have no passphrase, because they are worthless outside the test network. They are in folders of mode
+0700.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ CERTIFICATE_NAME: Final = "facechain test network"
 CERTIFICATE_DAYS: Final = 365
 
 OWN_LINKS_ONLY: Final = "max_outbound = 0\n"
-"""Settings of a node that connects to nobody but the peers it is told of."""
+"""The config.toml of a node that connects only to its configured peers."""
 
 
 def found_testnet(
@@ -47,12 +47,14 @@ def found_testnet(
     seed: int = 0,
     owner: ProcessId | None = None,
 ) -> NetworkRecord:
-    """Make a network of `count` nodes in `root`; with `mines` the first one seals with the producer's key.
+    """Create the files of a network of `count` nodes in `root`, without starting it.
 
-    The first `miners` nodes do, each with a key of its own, so that both sides of a partition can have one. `topology`, `degree` and `seed` say who opens connections to whom, see `testnet_topology.links`.
+    With `mines`, the first `miners` nodes mine. Each has its own key, so that both sides of a partition can
+    mine, and the first uses the wallet's producer key. `topology`, `degree` and `seed` choose which nodes
+    connect to which (see `topology.links`).
 
     Raises:
-        RefusedError: `root` is a folder with something in it.
+        RefusedError: `root` is not empty.
     """
     from ...node.settings.genesis_file import GenesisDocument
 
@@ -83,7 +85,7 @@ def found_testnet(
 
 
 def _claim(record: NetworkRecord) -> None:
-    """Make the folder ours before anything is in it; of two commands at the same time, one gets it."""
+    """Reserve the empty folder by creating testnet.json in it. Of two concurrent commands, only one succeeds."""
     root = record.root
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     if any(root.iterdir()):
@@ -141,9 +143,9 @@ def _write(
     keys: Mapping[str, LedgerKey],
     sealing: Mapping[str, LedgerKey],
 ) -> None:
-    """Write keys, genesis, and one API token and one admin token for the person and every node.
+    """Write the keys, the genesis file, and an API token and an admin token that the wallet and all nodes share.
 
-    Every node also takes the named tokens that the person makes in the wallet.
+    Each node's token folder links to the wallet's, so that all nodes accept the named tokens created there.
     """
     from ...node.api.auth.token import load_or_create_token
     from ...node.keys.keystore import Keystore
@@ -168,9 +170,9 @@ def _write(
 
 
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:
-    """Give every node one trial certificate, and the person a token that signs.
+    """Give all nodes the same trial certificate, and create a signing token for the user.
 
-    The wallet gets no certificate, so that `certificate new` can make the person's own there.
+    The wallet gets no certificate, so that the user can create one there with `certificate new`.
     """
     from ...media.marks.trial_chain import make_trial_chain
     from ...node.api.auth.tokens import Scope, Tokens

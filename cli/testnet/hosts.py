@@ -1,9 +1,11 @@
-"""Hosts on one machine: a network namespace each, with an address on a common bridge and a packet filter of its own.
+"""Simulates several hosts on one machine, each a network namespace with its own address and packet filter.
 
-Owns namespaces, cables, bridge, addresses and filters, by the programs ip(8), iptables(8) and nsenter(1): a filter needs
-a program in any case, and a validator should carry no netlink library for this. The bridge is in a namespace of its
-own, so that no filter of the machine (Docker's, for one) decides what passes on it; outside there is one interface,
-through which the machine's user reaches all hosts. Hosts reach nothing beyond it. Knows nothing of nodes.
+The hosts are connected by a bridge. The bridge has its own namespace, so that the machine's filter rules
+(such as Docker's) do not apply to its traffic. One interface outside the namespaces lets the user reach all
+hosts, and the hosts can reach nothing beyond it.
+
+The module runs ip(8), iptables(8) and nsenter(1). Filtering needs an external program anyway, and a netlink
+library would be one more dependency for validators.
 """
 
 from __future__ import annotations
@@ -30,33 +32,33 @@ PROGRAMS: Final[Mapping[str, str]] = {
     "nsenter": "util-linux",
     "unshare": "util-linux",
 }
-"""What is needed, and the Debian package that has it."""
+"""Maps each required program to the Debian package that provides it."""
 _ENTRY: Final = ("unshare", "--net", "--mount", "sh", "-c")
 _PROBE: Final = "ip link add fc-a type veth peer name fc-b && iptables --numeric --list >/dev/null"
 COMMAND_SECONDS: Final = 20.0
 PREFIX: Final = "facechain-"
 SUBNETS: Final = "10.117"
-"""Network number N has the addresses SUBNETS.N.0/24."""
+"""The address prefix of simulated LANs. LAN number N uses the subnet SUBNETS.N.0/24."""
 NUMBERS: Final = 256
 ROUTE_BITS_MIN: Final = 16
-"""A number is left out where a route of at least so many bits leads to its addresses."""
+"""A subnet counts as taken if it overlaps an existing route with a prefix of at least this many bits."""
 OWN_HOST: Final = 1
 FIRST_HOST: Final = 11
 HOSTS_MAX: Final = 200
 NAMED: Final = Path("/run/netns")
-"""Where `ip netns` keeps names."""
+"""The folder in which `ip netns` keeps named namespaces."""
 BRIDGE: Final = "bridge"
 UPLINK: Final = "uplink"
 PORT: Final = "eth0"
-"""A host's interface."""
+"""The name of the network interface inside each host's namespace."""
 CHAIN: Final = "facechain-cut"
 OWNER_BYTES_MAX: Final = 255
-"""IFALIASZ of the kernel, less the NUL."""
+"""The longest interface alias, which stores a LAN's owner: the kernel's IFALIASZ minus the terminating NUL."""
 _NAME: Final = re.compile(rf"{PREFIX}(\d+)(-.+)?")
 
 
 def require(programs: Mapping[str, str] = PROGRAMS) -> None:
-    """Check that hosts can be made here; RefusedError names what is missing."""
+    """Check that this process can create network namespaces. Raises RefusedError with what is missing."""
     absent = [name for name in programs if shutil.which(name) is None]
     if absent:
         packages = " ".join(sorted({programs[name] for name in absent}))
@@ -75,10 +77,7 @@ def require(programs: Mapping[str, str] = PROGRAMS) -> None:
 
 
 def run(*command: str, given: str = "") -> str:
-    """Run a system command with `given` as its input and return what it printed.
-
-    CheckFailedError with its words when it fails.
-    """
+    """Run a system command with `given` on stdin, and return its stdout. Raises CheckFailedError if it fails."""
     done = subprocess.run(
         command, input=given, capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS
     )
@@ -91,52 +90,52 @@ def run(*command: str, given: str = "") -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Host:
-    """One host: the name of its namespace, and its address."""
+    """A simulated host: a network namespace and its IP address."""
 
     namespace: str
     address: str
 
     def inside(self, *command: str) -> list[str]:
-        """Return the command line that runs `command` on this host; the process id stays that of the caller's child."""
+        """Return the command line that runs `command` in this host's namespace. nsenter keeps the same PID."""
         return ["nsenter", f"--net={NAMED / self.namespace}", "--", *command]
 
     def shut_out(self, addresses: Iterable[str], *, silently: bool = True) -> None:
-        """Take nothing from `addresses` any more and send them nothing, whatever was said before.
+        """Block TCP traffic to and from `addresses`, replacing any earlier block.
 
-        `silently`, or with a reset for every packet.
+        Packets are dropped if `silently` is set, and otherwise answered with a TCP reset.
         """
         others = ",".join(addresses)
         how = "DROP" if silently else "REJECT --reject-with tcp-reset"
         rules = [f"{way} {others} -p tcp -j {how}" for way in ("--source", "--destination")]
-        if not silently:  # the resets themselves have to get out
+        if not silently:  # let the resets themselves through
             rules.insert(0, f"--destination {others} -p tcp --tcp-flags RST RST -j ACCEPT")
         self._filter([f"-A {CHAIN} {rule}" for rule in rules])
 
     def let_in(self) -> None:
-        """Take back what `shut_out` did."""
+        """Remove the filter rules that `shut_out` added."""
         self._filter([])
 
     def prepare(self) -> None:
-        """Make the chain of rules that `shut_out` fills."""
+        """Create the iptables chain to which `shut_out` adds its rules."""
         self._filter([f"-A {way} -j {CHAIN}" for way in ("INPUT", "OUTPUT")])
 
     def _filter(self, rules: Iterable[str]) -> None:
-        """Make these the rules of the chain, at one instant: nothing slips through between old and new ones."""
+        """Replace the rules of our iptables chain atomically, so that no packet slips through during the change."""
         lines = ("*filter", f":{CHAIN} - [0:0]", *rules, "COMMIT", "")
         run(*self.inside("iptables-restore", "--noflush", "--wait", "5"), given="\n".join(lines))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lan:
-    """A bridge and the hosts on it, known by its number. `claim` makes one, `remove` takes it away."""
+    """A simulated LAN: a bridge and its hosts, identified by a number. `claim` creates one and `remove` deletes it."""
 
     number: int
 
     @classmethod
     def claim(cls, owner: str = "") -> Self:
-        """Make a bridge with the first number that is free here; `owner` is kept beside it, see `owner`.
+        """Create a LAN with the lowest free number, and store `owner` as its interface's alias.
 
-        Hold `only_one_at_work` around it. RefusedError when no number is free.
+        The caller must hold the lock `only_one_at_work`. Raises RefusedError if no number is free.
         """
         if len(os.fsencode(owner)) > OWNER_BYTES_MAX:
             raise UsageError(
@@ -153,22 +152,21 @@ class Lan:
 
     @property
     def subnet(self) -> ipaddress.IPv4Network:
-        """All addresses of it."""
         return ipaddress.IPv4Network(f"{SUBNETS}.{self.number}.0/24")
 
     @property
     def own_address(self) -> str:
-        """The machine's address on it."""
+        """The address of the real machine on this LAN."""
         return str(self.subnet[OWN_HOST])
 
     @property
     def interface(self) -> str:
-        """The machine's interface on it."""
+        """The name of the real machine's interface on this LAN."""
         return f"{PREFIX}{self.number}"
 
     @property
     def owner(self) -> str | None:
-        """Whom it was claimed for; None when the claim was cut short."""
+        """The `owner` that was passed to `claim`. None or empty if the creation of the LAN was interrupted."""
         return _interfaces().get(self.interface)
 
     @property
@@ -190,11 +188,11 @@ class Lan:
         run("ip", "link", "set", self.interface, "up")
 
     def host(self, name: str, place: int) -> Host:
-        """Return host number `place` (from 0 on), made or not."""
+        """Return the namespace name and address of the host with index `place`, whether or not it exists."""
         return Host(namespace=f"{PREFIX}{self.number}-{name}", address=str(self.subnet[FIRST_HOST + place]))
 
     def add(self, name: str, place: int) -> Host:
-        """Make a host, connected to the bridge."""
+        """Create the host with index `place`, and connect it to the bridge."""
         host, port = self.host(name, place), f"port-{place}"
         run("ip", "netns", "add", host.namespace)
         cable = ("type", "veth", "peer", "name", PORT, "netns", host.namespace)
@@ -210,15 +208,15 @@ class Lan:
         return host
 
     def namespaces(self) -> list[str]:
-        """Return the names of all namespaces that there are of it."""
+        """Return the names of this LAN's existing network namespaces."""
         return [name for name in _names() if name.startswith(f"{PREFIX}{self.number}-")]
 
     def processes(self) -> list[int]:
-        """Return the ids of all processes in them."""
+        """Return the PIDs of all processes in this LAN's namespaces."""
         return [int(pid) for name in self.namespaces() for pid in run("ip", "netns", "pids", name).split()]
 
     def remove(self) -> None:
-        """Take away all that there is of it; nothing happens where nothing is left."""
+        """Delete this LAN's interface and namespaces, as far as they exist."""
         if self.interface in _interfaces():
             run("ip", "link", "delete", self.interface)
         for name in self.namespaces():
@@ -226,13 +224,13 @@ class Lan:
 
 
 def numbers_in_use() -> list[int]:
-    """Return the numbers of all networks of which something is here."""
+    """Return the numbers of all LANs that still have a namespace or an interface on this machine."""
     return sorted({int(match[1]) for name in (*_names(), *_interfaces()) if (match := _NAME.fullmatch(name))})
 
 
 @contextmanager
 def only_one_at_work() -> Iterator[None]:
-    """Wait until no other process claims or clears networks; the lock ends with its holder."""
+    """Hold a machine-wide lock for creating and removing LANs. It is released if the process dies."""
     descriptor = os.open(NAMED.parent, os.O_RDONLY | os.O_DIRECTORY)  # ip(8) locks NAMED itself
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -246,13 +244,13 @@ def _names() -> list[str]:
 
 
 def _interfaces() -> dict[str, str]:
-    """Return the machine's interfaces and what is written beside them."""
+    """Map the name of each network interface of this machine to its alias."""
     listed = json.loads(run("ip", "-json", "link", "show"))
     return {link["ifname"]: link.get("ifalias", "") for link in listed}
 
 
 def _routes() -> list[ipaddress.IPv4Network]:
-    """Return the networks to which this machine has a way, without those so wide that a small one hides little."""
+    """Return the destinations of this machine's IPv4 routes, except those wider than `ROUTE_BITS_MIN` bits."""
     listed = json.loads(run("ip", "-json", "-4", "route", "show", "table", "all") or "[]")
     found = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
     return [network for network in found if network.prefixlen >= ROUTE_BITS_MIN]

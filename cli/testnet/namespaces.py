@@ -1,6 +1,7 @@
-"""A test network on hosts of its own: each node in a network namespace, partitions by packets that are dropped.
+"""Runs each node of a test network in its own network namespace, where a partition drops packets.
 
-Owns which host belongs to which node, and what becomes of hosts that an earlier network left behind.
+This module assigns nodes to the simulated hosts of `hosts`, and removes hosts that earlier networks left
+behind.
 """
 
 from __future__ import annotations
@@ -22,10 +23,9 @@ API_PORT: Final = 7441
 
 
 class Namespaces:
-    """The hosts of one network."""
+    """The `Site` implementation that gives each node its own network namespace."""
 
     def __init__(self, record: NetworkRecord) -> None:
-        """Take a network that was founded with hosts."""
         if record.lan is None:
             raise ValueError("expected a network with hosts of its own, got one on loopback")
         self._lan = Lan(number=record.lan)
@@ -35,16 +35,16 @@ class Namespaces:
         return self._lan.host(name, self._names.index(name))
 
     def places(self, name: str) -> tuple[str, str]:
-        """Return the usual ports at the host's address."""
+        """Return a node's peer and API addresses: the default ports at its host's IP address."""
         address = self._host(name).address
         return f"{address}:{PEER_PORT}", f"{address}:{API_PORT}"
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:
-        """Return the command line that runs on the node's host."""
+        """Return the command line that runs `command` in the namespace of the node `name`."""
         return self._host(name).inside(*command)
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Drop what passes between the groups, at the hosts of all nodes, whether they run or not."""
+        """Apply the record's partition to the packet filters of all hosts, also those of stopped nodes."""
         for name in record.nodes:
             host = self._host(name)
             host.let_in()
@@ -52,16 +52,17 @@ class Namespaces:
                 host.shut_out([self._host(other).address for other in beyond])
 
     def remove(self) -> None:
-        """Take all hosts away."""
+        """Delete the network's namespaces and bridge."""
         with only_one_at_work():
             self._lan.remove()
 
 
 @contextmanager
 def made_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
-    """Make hosts for a network and yield its record with their number; an error in the context takes them back.
+    """Create a host for each node, and yield the record with the LAN's number. An exception removes the hosts.
 
-    Nodes take orders of their operator from the machine's own address on the bridge, too. What earlier networks left is cleared before. RefusedError names what is missing here.
+    Namespaces left behind by earlier networks are removed first. Each node is configured to accept admin
+    requests from the real machine's address. Raises RefusedError if namespaces cannot be created here.
     """
     require()
     with only_one_at_work():
@@ -80,7 +81,7 @@ def made_hosts(record: NetworkRecord) -> Iterator[NetworkRecord]:
 
 
 def _clear_leftovers() -> None:
-    """Remove hosts that no network knows of; name those in which a process still runs, and leave them alone."""
+    """Remove the namespaces of test networks that no longer exist. Those still in use are only reported."""
     for number in numbers_in_use():
         lan = Lan(number=number)
         owner = lan.owner

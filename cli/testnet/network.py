@@ -1,7 +1,7 @@
-"""A test network at work: its nodes are started, looked at, killed, started again and ended.
+"""Starts, polls, partitions and stops the node processes of a test network.
 
-Owns the record while it changes and the deadlines. The demo and the tests drive a network through it, just as
-the commands do.
+The `testnet` commands, the demo and the tests all control networks through `TrialNetwork`. It saves every
+change in testnet.json, so that several commands can work on the same network.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from .record import FolderLock, NetworkRecord, NodeRecord
 from .site import LOOPBACK, site_of
 
 START_SECONDS: Final = 60.0
-"""A node has its ports open within this time."""
+"""How long a starting node may take to open its ports."""
 CONNECT_SECONDS: Final = 60.0
-"""All nodes have peers and one tip within this time."""
+"""How long the nodes may take to connect and agree on a block."""
 STOP_SECONDS: Final = 15.0
-"""What SIGTERM did not end after this time is killed."""
+"""How long a node may take to exit after SIGTERM before it is killed."""
 KILL_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 0.05
 POLL_SECONDS_MAX: Final = 0.25
-"""Pauses between looks at the nodes grow with the time that has passed: each look takes their processor time, too."""
+"""The longest pause between status polls. Pauses grow while waiting, because each poll costs the nodes CPU time."""
 STATUS_SECONDS: Final = 5.0
 """A node that does not answer within this time is shown without a tip."""
 LOG_LINES: Final = 4
@@ -43,17 +43,16 @@ LOG_TAIL_BYTES: Final = 8_192
 ANY_PORT: Final = f"{LOOPBACK}:0"
 WITNESS: Final = "witness"
 WITNESS_PACE: Final = ("--every", "4", "--depth", "2")
-"""A registration is covered within seconds."""
+"""Options that make the checkpoint witness sign often, so that a registration is final within seconds."""
 
 
 Until = Callable[[tuple[NodeView, ...]], bool | Awaitable[bool]]
 
 
 class TrialNetwork:
-    """One network. Made by `found` or `open`; nothing runs before `start`."""
+    """Controls a test network. `found` creates one and `open` loads one; neither starts any node."""
 
     def __init__(self, record: NetworkRecord) -> None:
-        """Take over a network that is recorded on disk."""
         self.record = record
         self._site = site_of(record)
         self._lock = FolderLock(record.root)
@@ -63,9 +62,10 @@ class TrialNetwork:
     def found(
         cls, root: Path, *, count: int, mines: bool, namespaces: bool = False, **shape: Any
     ) -> TrialNetwork:
-        """Make a new network in a new or empty folder; see `found_testnet`, also for `shape`.
+        """Create a network in a new or empty folder. `shape` is passed on to `found_testnet`.
 
-        With `namespaces` every node gets a host of its own, see `namespaces`; RefusedError when that cannot be.
+        With `namespaces`, each node gets its own network namespace. Raises RefusedError if that is not
+        possible.
         """
         if not namespaces:
             return cls(found_testnet(root.absolute(), count=count, mines=mines, **shape))
@@ -85,26 +85,26 @@ class TrialNetwork:
 
     @classmethod
     def open(cls, root: Path) -> TrialNetwork:
-        """Return the network in `root`; NotFoundError when there is none."""
+        """Load the test network in `root`. Raises NotFoundError if there is none."""
         return cls(NetworkRecord.load(root.absolute()))
 
     @property
     def nodes(self) -> tuple[NodeRecord, ...]:
-        """All nodes, the first one first."""
+        """The records of all nodes, starting with node-1."""
         return tuple(self.record.nodes.values())
 
     def node(self, name: str) -> NodeRecord:
-        """Return a node by name; KeyError when there is none."""
+        """Return the record of the node `name`. Raises KeyError if there is none."""
         return self.record.nodes[name]
 
-    # Starting.
-
     def start_all(self) -> None:
-        """Start the nodes that dial nobody, then the others, and wait until all take connections.
+        """Start all nodes, those without outgoing connections first, and wait until their ports are open.
+
+        If any node mines, a checkpoint witness is started too.
 
         Raises:
-            RefusedError: a node ended at its start; the text has the end of its log.
-            CheckFailedError: a node took too long.
+            RefusedError: a node exited while starting. The message quotes the end of its log.
+            CheckFailedError: a node took too long to start.
         """
         self.start([node.name for node in self.nodes if not node.dials])
         self.start([node.name for node in self.nodes if node.dials])
@@ -112,7 +112,7 @@ class TrialNetwork:
             self._start_witness()
 
     def _start_witness(self) -> None:
-        """Let the administrator vouch for blocks, so that proofs lead back to the genesis."""
+        """Start a process that signs checkpoints with the administrator's key, so that proofs have a trust anchor."""
         wallet, node = self.record.wallet.root, self.nodes[0]
         arguments = ["--key", ADMINISTRATOR, "--data-dir", str(wallet), "--api", str(node.url), *WITNESS_PACE]
         with uninterrupted():
@@ -121,7 +121,7 @@ class TrialNetwork:
             self._update(witness=ProcessId.of(child.pid))
 
     def start(self, names: Sequence[str]) -> None:
-        """Start nodes at the same time; see `start_all`. A partition holds for a node that is started again."""
+        """Start the named nodes in parallel, wait until their ports are open, and apply any current partition."""
         for name in names:
             if self.node(name).peer is None:
                 peer, api = self._site.places(name)
@@ -149,7 +149,7 @@ class TrialNetwork:
             self._change(name, process=ProcessId.of(child.pid))
 
     def _await_ports(self, name: str, deadline: float) -> None:
-        """Wait for the node's own word that its ports are open, and record them."""
+        """Wait until the node has written its listening addresses to node.json, and save them in the record."""
         child, run_file = self._children[name], self.record.data_dir(name).root / "node.json"
         while True:
             found = _run_file(run_file)
@@ -167,7 +167,7 @@ class TrialNetwork:
         self._change(name, peer=str(found["peer"]), api=str(found["api"]))
 
     def last_words(self, name: str) -> str:
-        """Return the last lines that a node printed, on one line."""
+        """Return a node's final error message, or else the last lines of its output joined into one line."""
         try:
             content = self.record.output_file(name).read_bytes()[-LOG_TAIL_BYTES:]
         except OSError:
@@ -178,14 +178,14 @@ class TrialNetwork:
         return " | ".join(lines[-LOG_LINES:]) or "it printed nothing"
 
     def _change(self, name: str, **fields: Any) -> None:
-        """Change one node's entry; what other commands changed in the meantime stays."""
+        """Update fields of one node in testnet.json, preserving changes that other commands have made."""
         with self._lock.held():
             self.reload()
             self.record = self.record.changed(name, **fields)
             self.record.save()
 
     def reload(self) -> None:
-        """Take in what other commands changed, once none is at it; NotFoundError when the network was taken down."""
+        """Read testnet.json again under the lock. Raises NotFoundError if the network was taken down or replaced."""
         with self._lock.held():
             found = NetworkRecord.load(self.record.root)
         if found.network_id != self.record.network_id:
@@ -193,41 +193,37 @@ class TrialNetwork:
         self.record = found
 
     def keep(self) -> None:
-        """Let the network outlive the process that founded it."""
+        """Let the network keep running after the process that created it has exited."""
         self._update(owner=None)
 
     def _update(self, **fields: Any) -> None:
-        """Change the record; what other commands changed in the meantime stays."""
+        """Update fields of the network in testnet.json, preserving changes that other commands have made."""
         with self._lock.held():
             self.reload()
             self.record = replace(self.record, **fields)
             self.record.save()
 
-    # Dividing.
-
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
-        """Let nodes of different groups keep each other out, and end their connections; `groups` name every node."""
+        """Cut all connections between nodes of different groups. `groups` must include every node."""
         self._set_groups(tuple(map(tuple, groups)))
 
     def heal(self) -> None:
-        """Let all nodes talk to each other again."""
+        """End the partition, so that all nodes can connect again."""
         self._set_groups(())
 
     def _set_groups(self, groups: tuple[tuple[str, ...], ...]) -> None:
         self._update(groups=groups)
         self._site.divide(self.record, [node.name for node in self.nodes if self.runs(node.name)])
 
-    # Looking.
-
     def runs(self, name: str) -> bool:
-        """Tell whether the node's process runs."""
+        """Return whether the node's process is running."""
         child, process = self._children.get(name), self.node(name).process
         if child is not None:
-            child.poll()  # one that has ended is not left a zombie
+            child.poll()  # reap the child if it has exited
         return process is not None and process.runs(str(self.record.data_dir(name).root))
 
     def look(self) -> tuple[NodeView, ...]:
-        """Ask all nodes for their status at the same time; NotFoundError when the network was taken down."""
+        """Poll all nodes for their status concurrently. Raises NotFoundError if the network was taken down."""
         self.reload()
         return asyncio.run(self._look())
 
@@ -245,7 +241,7 @@ class TrialNetwork:
         return NodeView(node=node, is_running=is_running, status=status)
 
     def wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeView, ...]:
-        """Look again and again until `until` says so; CheckFailedError after `seconds`."""
+        """Poll the nodes until the predicate `until` is true. After `seconds`, raise a CheckFailedError naming `what`."""
         return asyncio.run(self._wait(until, seconds=seconds, what=what))
 
     async def _wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeView, ...]:
@@ -262,7 +258,7 @@ class TrialNetwork:
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeView, ...]:
-        """Wait until every node has a peer and all agree, see `Agreement`."""
+        """Wait until every node has a peer and all nodes agree on a recent block (see `Agreement`)."""
         agreement, lonely = Agreement(), len(self.nodes) == 1
 
         async def are_connected(views: Sequence[NodeView]) -> bool:
@@ -273,7 +269,7 @@ class TrialNetwork:
         )
 
     def wait_agreed(self, *, seconds: float) -> tuple[NodeView, ...]:
-        """Wait until all nodes that run agree, see `Agreement`."""
+        """Wait until all running nodes agree on a recent block (see `Agreement`)."""
         agreement = Agreement()
 
         async def agree(views: Sequence[NodeView]) -> bool:
@@ -281,14 +277,12 @@ class TrialNetwork:
 
         return self.wait(agree, seconds=seconds, what="running nodes that agree on a block")
 
-    # Ending.
-
     def kill(self, name: str) -> None:
-        """SIGKILL a node, as a power cut would; its record keeps the addresses."""
+        """Kill a node with SIGKILL, to simulate a crash. Its addresses stay recorded for a restart."""
         self._end([name], signal.SIGKILL, KILL_SECONDS)
 
     def restart(self, names: Sequence[str]) -> None:
-        """End nodes in order where they run, and start them at the same addresses; see `start_all`."""
+        """Shut the named nodes down if they are running, and start them again at the same addresses."""
         for name in names:
             self.thaw(name)
         left = self._end(names, signal.SIGTERM, STOP_SECONDS)
@@ -296,11 +290,11 @@ class TrialNetwork:
         self.start(names)
 
     def freeze(self, name: str) -> None:
-        """SIGSTOP a node: it keeps its connections and does nothing."""
+        """Suspend a node with SIGSTOP. Its connections stay open, but it does not respond."""
         self._signal(name, signal.SIGSTOP)
 
     def thaw(self, name: str) -> None:
-        """SIGCONT a node that was frozen, and tell it of a partition that it slept through."""
+        """Resume a suspended node with SIGCONT, and apply any partition that changed in the meantime."""
         self._signal(name, signal.SIGCONT)
         if self.runs(name):
             self._site.divide(self.record, [name])
@@ -312,7 +306,7 @@ class TrialNetwork:
             send(process, number, argument=str(self.record.data_dir(name).root))
 
     def stop(self) -> tuple[str, ...]:
-        """End all nodes, the hard way after `STOP_SECONDS`; return the names of those killed."""
+        """Stop all nodes with SIGTERM, then with SIGKILL after `STOP_SECONDS`. Return the names of the killed ones."""
         self._end_witness()
         names = [node.name for node in self.nodes]
         killed = self._end(names, signal.SIGTERM, STOP_SECONDS)
@@ -322,7 +316,7 @@ class TrialNetwork:
         return killed
 
     def _end_witness(self) -> None:
-        """Kill the witness, which loses nothing by it."""
+        """Kill the checkpoint witness. It is crash-safe, so it needs no orderly shutdown."""
         self.reload()
         process, child = self.record.witness, self._children.pop(WITNESS, None)
         if process is None:
@@ -334,7 +328,7 @@ class TrialNetwork:
         self._update(witness=None)
 
     def _end(self, names: Sequence[str], number: signal.Signals, seconds: float) -> tuple[str, ...]:
-        """Signal nodes and wait; return the names of those that still run."""
+        """Send a signal to the named nodes, wait up to `seconds`, and return the names of those still running."""
         self.reload()
         processes = {name: process for name in names if (process := self.node(name).process) is not None}
         for name, process in processes.items():
@@ -352,9 +346,9 @@ class TrialNetwork:
         self._change(name, process=None)
 
     def take_down(self) -> tuple[tuple[str, ...], bool] | None:
-        """End all nodes and remove everything; return those killed and whether the folder is gone.
+        """Stop all nodes and delete their files. Return the killed nodes' names and whether the folder is gone.
 
-        None when somebody else has done it. Of two processes that do it at once, one waits for the other.
+        Return None if another process has already done this. Concurrent calls wait for each other.
         """
         try:
             with self._lock.held():
@@ -367,7 +361,7 @@ class TrialNetwork:
             return None
 
     def remove(self) -> bool:
-        """Remove what the network made, and its folder when nothing else is in it; tell whether that was so."""
+        """Delete the network's files, and its folder if that is then empty. Return whether the folder was deleted."""
         self._site.remove()
         for path in self.record.made():
             if path.is_dir() and not path.is_symlink():
@@ -382,7 +376,7 @@ class TrialNetwork:
 
 
 def have_one_tip(views: Sequence[NodeView]) -> bool:
-    """Tell whether all nodes answer, with the same height and the same hash."""
+    """Return whether all nodes answered and have the same tip."""
     return None not in (tips := {view.tip for view in views}) and len(tips) == 1
 
 
@@ -393,7 +387,7 @@ def _seen(view: NodeView) -> str:
 
 
 def _run_file(path: Path) -> dict[str, Any]:
-    """Return what node.json says; nothing when it is not there."""
+    """Parse a node's node.json. Return {} if it is missing or invalid."""
     try:
         content = json.loads(path.read_bytes())
     except (FileNotFoundError, ValueError, RecursionError):

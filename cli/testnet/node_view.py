@@ -1,4 +1,4 @@
-"""A node of a test network as a look at it found it: its record, whether its process runs, what it answers."""
+"""Defines the snapshot of one test network node that a status poll returns."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeView:
-    """A node as it was found."""
+    """One node at the time of a poll: its record, whether its process was running, and its API status."""
 
     node: NodeRecord
     is_running: bool
     status: NodeStatus | None
-    """None when it does not answer."""
+    """The node's status from its API, or None if it did not answer."""
 
     @property
     def tip(self) -> tuple[int, bytes] | None:
-        """Height and hash."""
+        """The height and hash of the node's tip, or None if it did not answer."""
         return None if self.status is None else (self.status.height, self.status.tip)
 
     @property
     def peers(self) -> int:
-        """Connected peers."""
+        """The number of connected peers."""
         return 0 if self.status is None else int(self.status.content.get("peers", 0))
 
     @property
     def mempool(self) -> int:
-        """Statements that wait."""
+        """The number of statements in the node's mempool."""
         return 0 if self.status is None else int(self.status.content.get("mempool", {}).get("statements", 0))
 
     @property
     def equivocators(self) -> int:
-        """Keys that it saw say two things in one place since it started."""
+        """The number of keys that the node has seen sign conflicting blocks or statements since it started."""
         return 0 if self.status is None else int(self.status.content.get("equivocations", {}).get("keys", 0))

@@ -1,7 +1,7 @@
-"""Processes of a test network: started apart from the terminal, known again later, ended for certain.
+"""Starts, identifies and stops the background processes of a test network.
 
-Owns what makes a process the one that was started (id, start time, command line), so that none is signalled
-that merely inherited an id. Knows nothing of nodes.
+A process is identified by its PID, start time and command line, so that an unrelated process with a reused
+PID is never signalled.
 """
 
 from __future__ import annotations
@@ -20,43 +20,43 @@ from pathlib import Path
 from typing import Final
 
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
-"""Folder from which `facechain` was imported; children import it from there too."""
+"""The folder from which `facechain` was imported. It is put on the PYTHONPATH of child processes."""
 SETTINGS_PREFIX: Final = "FACECHAIN_"
-"""Variables that would change what a child does; none of them is passed on."""
+"""Environment variables with this prefix would change a child's settings, so they are not passed on."""
 START_TIME_FIELD: Final = 22 - 3
-"""Of /proc/PID/stat, counted from the state, which is field 3."""
+"""The index of the start time (field 22) in /proc/PID/stat, counting from the state (field 3)."""
 ENDED_STATES: Final = frozenset("ZXx")
 _GUARD: Final = ("sh", "-c", 'read -r word && exit 0; exec "$@"', "sh")
 INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-"""What ends a command in the foreground."""
+"""The signals that interrupt a foreground command."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessId:
-    """One process for good: numbers are used again, a number with its start time is not."""
+    """A PID and its start time, which identify a process even after the PID is reused."""
 
     pid: int
     started_ticks: int
-    """Clock ticks from the boot of the machine to the start of the process."""
+    """The process's start time, in clock ticks since the machine booted."""
 
     @classmethod
     def of(cls, pid: int) -> ProcessId | None:
-        """Return the identity of the process that has this number now, None when none runs."""
+        """Return the identity of the running process with this PID, or None if there is none."""
         try:
             text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
         except OSError:
             return None
-        fields = text.rpartition(")")[2].split()  # the name before may hold anything
+        fields = text.rpartition(")")[2].split()  # skip the process name, which may contain anything
         if fields[0] in ENDED_STATES:
             return None
         return cls(pid=pid, started_ticks=int(fields[START_TIME_FIELD]))
 
     def is_running(self) -> bool:
-        """Tell whether this very process runs."""
+        """Return whether this process, and not a later one with the same PID, is running."""
         return ProcessId.of(self.pid) == self
 
     def runs(self, argument: str) -> bool:
-        """Tell whether this very process runs and has `argument` on its command line."""
+        """Return whether this process is running and has `argument` on its command line."""
         try:
             words = Path(f"/proc/{self.pid}/cmdline").read_bytes().split(b"\0")
         except OSError:
@@ -65,12 +65,12 @@ class ProcessId:
 
 
 def own_command(*arguments: str) -> list[str]:
-    """Return the command line that runs this `facechain` with `arguments`, whatever PATH says."""
+    """Return the command line that runs `facechain` with the current interpreter, regardless of PATH."""
     return [sys.executable, "-P", "-m", "facechain.cli", *arguments]
 
 
 def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
-    """Return this process's variables without settings of facechain, plus `extra`."""
+    """Return the environment for a child process: ours without FACECHAIN_* variables, plus `extra`."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(SETTINGS_PREFIX)}
     paths = [IMPORT_ROOT, *filter(None, [kept.get("PYTHONPATH")])]
     return {**kept, "PYTHONPATH": os.pathsep.join(paths), **(extra or {})}
@@ -78,13 +78,13 @@ def clean_environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
 
 @contextmanager
 def otherwise(command: Sequence[str]) -> Iterator[None]:
-    """Have `command` run if this process ends inside the context for good, by SIGKILL or for want of memory.
+    """Run `command` if this process is killed inside the `with` block, as by SIGKILL or the OOM killer.
 
-    A shell waits for the end of a pipe, which the kernel closes in any case.
+    A guard shell reads from a pipe, and runs the command if the pipe closes before we have written to it.
     """
     guard = None
     try:
-        with uninterrupted():  # a guard that nobody holds would take this process for dead
+        with uninterrupted():  # an interrupt here would lose the pipe, and so trigger the guard
             guard = subprocess.Popen(
                 [*_GUARD, *command],
                 stdin=subprocess.PIPE,
@@ -100,9 +100,9 @@ def otherwise(command: Sequence[str]) -> Iterator[None]:
 
 
 def spawn(command: Sequence[str], *, output: Path) -> subprocess.Popen[bytes]:
-    """Start a process in a session of its own, its output appended to a file.
+    """Start a process in a new session, with its output appended to a file.
 
-    Ctrl-C in the terminal does not reach it; whoever started it decides when it ends.
+    Ctrl-C in the terminal does not reach the process, so the caller must stop it.
     """
     with output.open("ab") as file:
         return subprocess.Popen(
@@ -117,10 +117,10 @@ def spawn(command: Sequence[str], *, output: Path) -> subprocess.Popen[bytes]:
 
 @contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Put off Ctrl-C, SIGTERM and SIGHUP to the end of the context.
+    """Defer SIGINT, SIGTERM and SIGHUP until the `with` block ends.
 
-    For what must not stop half way: a process that was started and not yet recorded, nodes that are being ended.
-    Children are not affected, as handlers do not survive exec; an ignored or blocked signal would.
+    Use it for steps that must not stop halfway, such as starting a process and recording its PID. It installs
+    handlers instead of ignoring or blocking the signals, because children would inherit those across exec.
     """
     pending: list[int] = []
     numbers = INTERRUPTS if threading.current_thread() is threading.main_thread() else ()
@@ -136,9 +136,9 @@ def uninterrupted() -> Iterator[None]:
 
 @contextmanager
 def terminating() -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP like Ctrl-C, so that nothing is left running.
+    """Raise KeyboardInterrupt on SIGINT, SIGTERM and SIGHUP inside the `with` block, so that clean-up code runs.
 
-    Ctrl-C counts as well where a shell started the command in the background and had it ignored.
+    This includes SIGINT even if the shell started the command in the background with that signal ignored.
     """
     before = {number: signal.signal(number, signal.default_int_handler) for number in INTERRUPTS}
     try:
@@ -149,10 +149,10 @@ def terminating() -> Iterator[None]:
 
 
 def send(process: ProcessId, number: signal.Signals, *, argument: str) -> bool:
-    """Signal the process if it still is the one that was started with `argument`; tell whether it was.
+    """Signal a process if it is running with `argument` on its command line, and return whether it was.
 
-    The descriptor is opened before the check, so that the number cannot change hands in between. SIGKILL goes
-    to the whole session: what the process started may not outlive it.
+    A pidfd is opened before the check, so that the PID cannot be reused in between. SIGKILL goes to the whole
+    process group, so that no child survives.
     """
     try:
         descriptor = os.pidfd_open(process.pid)
@@ -172,7 +172,7 @@ def send(process: ProcessId, number: signal.Signals, *, argument: str) -> bool:
 
 
 def wait_for_end(processes: Iterable[ProcessId], *, seconds: float) -> tuple[ProcessId, ...]:
-    """Wait until all have ended or time is up; return those that still run."""
+    """Wait up to `seconds` for the processes to exit, and return those that are still running."""
     deadline = time.monotonic() + seconds
     left = [process for process in processes if process.is_running()]
     while left and time.monotonic() < deadline:

@@ -1,7 +1,6 @@
-"""testnet.json: what a test network consists of, for the commands that come later.
+"""Reads and writes testnet.json, through which later commands find a test network's nodes and files.
 
-Owns the file's form and the names of everything in a test network's folder. Refuses to describe a network
-that it did not found: `down` removes by these names and nothing else.
+`testnet down` deletes only the paths that are named here, so a file that facechain did not write is rejected.
 """
 
 from __future__ import annotations
@@ -36,31 +35,31 @@ _TYPES: Final = MappingProxyType(
         **dict.fromkeys(("peer", "api"), (str, NoneType)),
     }
 )
-"""Types of a node's fields."""
+"""The allowed types of a node's fields in testnet.json."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeRecord:
-    """One node of a test network."""
+    """The saved name, process and addresses of one node of a test network."""
 
     name: str
     mines: bool
     process: ProcessId | None = None
-    """The process that runs it; None before the first start and after a stop."""
+    """The node's process. None before the first start and after a stop."""
     peer: str | None = None
-    """HOST:PORT where peers connect, None before the first start; a restart takes the same."""
+    """The HOST:PORT on which the node accepts peers. None before the first start, and reused on a restart."""
     api: str | None = None
     """HOST:PORT of the HTTP API."""
     dials: tuple[str, ...] = ()
-    """Names of the nodes that it opens connections to."""
+    """The names of the nodes to which this node opens connections."""
 
     @property
     def url(self) -> str | None:
-        """URL of HTTP API and explorer."""
+        """The URL of the node's HTTP API and explorer."""
         return None if self.api is None else f"http://{self.api}"
 
     def to_json(self) -> dict[str, Any]:
-        """Return the entry of testnet.json."""
+        """Return this node's entry in testnet.json."""
         process = self.process
         return {
             "name": self.name,
@@ -74,7 +73,7 @@ class NodeRecord:
 
     @classmethod
     def of(cls, entry: Mapping[str, Any]) -> Self:
-        """Read an entry; KeyError or TypeError when it is none."""
+        """Parse a node's entry in testnet.json. Raises KeyError or TypeError if it is malformed."""
         for name, kinds in _TYPES.items():
             if type(entry[name]) not in kinds:
                 raise TypeError(f"{name}: expected {kinds[0].__name__}, got {type(entry[name]).__name__}")
@@ -90,65 +89,63 @@ class NodeRecord:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NetworkRecord:
-    """A test network: its folder, its id and its nodes by name, in the order of their first start."""
+    """The contents of testnet.json: a test network's id, its nodes by name, and its current partition."""
 
     root: Path
     network_id: bytes
     nodes: Mapping[str, NodeRecord]
     groups: tuple[tuple[str, ...], ...] = ()
-    """Nodes that can talk to each other only, while the network is partitioned; empty: everybody can."""
+    """The groups of node names in the current partition. Empty if the network is not partitioned."""
     lan: int | None = None
-    """Number of the network of namespaces that the nodes are in; None on loopback."""
+    """The number of the simulated LAN when the nodes run in network namespaces, or None on loopback."""
     owner: ProcessId | None = None
-    """The `testnet up` in the foreground that takes the network down when it ends; None: it is kept."""
+    """The foreground `testnet up` process, which takes the network down when it exits. None after --keep."""
     witness: ProcessId | None = None
-    """The process that vouches for blocks with the administrator's key."""
+    """The process that signs checkpoints with the administrator's key."""
 
     def beyond(self, name: str) -> tuple[str, ...]:
-        """Return the names of the nodes that a partition keeps from a node."""
+        """Return the names of the nodes that the current partition separates from the node `name`."""
         return tuple(other for group in self.groups if name not in group for other in group)
 
     @property
     def wallet(self) -> DataDir:
-        """Data directory of the person who uses the network: keys, genesis, API token."""
+        """The user's data directory for this network, with keys, genesis file and API token."""
         return DataDir(root=self.root / WALLET_FOLDER)
 
     @property
     def genesis_file(self) -> Path:
-        """The network's genesis."""
         return self.root / GENESIS_FILE
 
     def data_dir(self, name: str) -> DataDir:
-        """Return the data directory of a node."""
         return DataDir(root=self.root / name)
 
     def output_file(self, name: str) -> Path:
-        """Return the file with what a node's processes printed, first start to last."""
+        """Return the path of the file that collects a node's stdout and stderr across restarts."""
         return self.root / name / OUTPUT_FILE
 
     @property
     def signing_token_file(self) -> Path:
-        """A token with which every node marks and registers images under the submitter's key."""
+        """The file with an API token that lets any node mark and register images under the submitter's key."""
         return self.wallet.root / "signing-token"
 
     @property
     def witness_file(self) -> Path:
-        """What the witness printed."""
+        """The file that collects the output of the checkpoint witness."""
         return self.wallet.root / WITNESS_FILE
 
     def made(self) -> Iterator[Path]:
-        """Yield everything that belongs to the network, the record last."""
+        """Yield the paths that belong to the network. testnet.json comes last, so that it is deleted last."""
         yield from (self.root / name for name in self.nodes)
         yield self.root / WALLET_FOLDER
         yield self.root / GENESIS_FILE
         yield self.root / RECORD_FILE
 
     def changed(self, name: str, **fields: Any) -> Self:
-        """Return the record with other fields of one node; KeyError when there is none of that name."""
+        """Return a copy in which the node `name` has the given field values. Raises KeyError for an unknown node."""
         return replace(self, nodes={**self.nodes, name: replace(self.nodes[name], **fields)})
 
     def save(self, *, first: bool = False) -> None:
-        """Write testnet.json whole or not at all; with `first`, FileExistsError when there is one."""
+        """Write testnet.json atomically. With `first`, raise FileExistsError if it already exists."""
         content = {
             "format": FORMAT,
             "network_id": self.network_id.hex(),
@@ -163,7 +160,7 @@ class NetworkRecord:
 
     @classmethod
     def load(cls, root: Path) -> Self:
-        """Read testnet.json; NotFoundError when there is none, UsageError when it is something else."""
+        """Read testnet.json in `root`. Raises NotFoundError if it is missing, and UsageError if it is malformed."""
         path = root / RECORD_FILE
         try:
             with path.open("rb") as file:
@@ -201,16 +198,15 @@ class NetworkRecord:
 
 
 class FolderLock:
-    """Lets one process at a time change a network; a process that holds it may take it again."""
+    """A re-entrant lock on a test network's folder, so that only one process at a time changes the network."""
 
     def __init__(self, root: Path) -> None:
-        """Nothing is locked yet."""
         self._root = root
         self._depth = 0
 
     @contextmanager
     def held(self) -> Iterator[None]:
-        """Wait for the lock; it ends with its holder. NotFoundError when there is no such folder."""
+        """Hold the lock, waiting for it if necessary. Raises NotFoundError if the folder does not exist."""
         if self._depth:
             yield
             return
@@ -228,7 +224,7 @@ class FolderLock:
 
 
 def node_names(count: int) -> tuple[str, ...]:
-    """Return the names of `count` nodes."""
+    """Return the names node-1, node-2, … for `count` nodes."""
     return tuple(f"{NODE_PREFIX}{number}" for number in range(1, count + 1))
 
 

@@ -1,20 +1,20 @@
-"""Scenarios: what happens to a test network, step by step, from a TOML file.
+"""Parses scenario files, which list faults to apply to a test network step by step.
 
-Owns the file's form; `TrialNetwork` does the steps. A file is read whole and checked before anything starts:
+A scenario is a TOML file. It is checked completely before any node starts:
 
     [[step]]
-    do = "partition"                    # groups that cannot talk; nodes that no group names are one more
+    do = "partition"                    # nodes that are not listed form one more group
     groups = [["node-1", "node-2"]]
 
     [[step]]
-    after = 10                          # seconds that pass before this step
+    after = 10                          # seconds to wait before this step
     do = "heal"
 
     [[step]]
-    do = "one-tip"                      # wait until all running nodes have one tip
-    within = 20                         # seconds; a failure after them
+    do = "one-tip"                      # wait until all running nodes agree on a block
+    within = 20                         # fail after this many seconds
 
-Other steps: "kill" (SIGKILL), "restart", "freeze" (SIGSTOP) and "thaw" (SIGCONT), each with `nodes`.
+The other steps are "kill" (SIGKILL), "restart", "freeze" (SIGSTOP) and "thaw" (SIGCONT). Each takes `nodes`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ DEFAULT_WITHIN_SECONDS: Final = 20.0
 
 
 class Deed(StrEnum):
-    """What a step does."""
+    """The action of a scenario step, given by its `do` field."""
 
     PARTITION = "partition"
     HEAL = "heal"
@@ -55,16 +55,16 @@ _FIELDS: Final[Mapping[Deed, frozenset[str]]] = {
     Deed.THAW: frozenset({"nodes"}),
     Deed.ONE_TIP: frozenset({"within"}),
 }
-"""Fields of each kind of step beside `do` and `after`; all but `within` are needed."""
+"""The fields that each action takes besides `do` and `after`. All but `within` are required."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One step of a scenario."""
+    """One step of a scenario: an action, its delay and the nodes that it applies to."""
 
     deed: Deed
     after_seconds: float = 0.0
-    """Time that passes between the end of the step before and this one."""
+    """The delay between the end of the previous step and this one."""
     nodes: tuple[str, ...] = ()
     groups: tuple[tuple[str, ...], ...] = ()
     within_seconds: float = DEFAULT_WITHIN_SECONDS
@@ -75,7 +75,7 @@ class Step:
 
 
 def read_scenario(path: Path, known: Sequence[str]) -> tuple[Step, ...]:
-    """Read a scenario for a network of the nodes `known`; UsageError when it is none."""
+    """Parse a scenario file for a network with the node names `known`. Raises UsageError if it is invalid."""
     try:
         with path.open("rb") as file:
             text = file.read(MAX_FILE_BYTES + 1)
@@ -139,7 +139,10 @@ def _groups(where: str, found: object, known: Sequence[str]) -> tuple[tuple[str,
 def check_groups(
     where: str, groups: Sequence[Sequence[str]], known: Sequence[str]
 ) -> tuple[tuple[str, ...], ...]:
-    """Return groups of which no two share a node, all others as one more group; UsageError when that leaves one."""
+    """Return a partition's groups, with the nodes that they omit as one more group.
+
+    Raises UsageError if a node is named twice, or if there would be only one group.
+    """
     named = [name for group in groups for name in group]
     twice = sorted({name for name in named if named.count(name) > 1})
     if twice:
@@ -162,7 +165,7 @@ def _names(where: str, found: object, known: Sequence[str]) -> tuple[str, ...]:
 
 
 def check_names(where: str, names: Sequence[object], known: Sequence[str]) -> tuple[str, ...]:
-    """Return names of nodes as they are; UsageError when one is not among `known`."""
+    """Return `names` as a tuple. Raises UsageError if one is not among the node names `known`."""
     for name in names:
         if name not in known:
             raise UsageError(where, expected=f"a node of {', '.join(known)}", got=repr(name)[:80])

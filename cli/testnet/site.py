@@ -1,7 +1,7 @@
-"""Where the nodes of a test network are and how they are kept apart: the port of `TrialNetwork`, and loopback.
+"""Defines `Site`, the interface for placing and partitioning test network nodes, and its loopback implementation.
 
-Owns the choice between the two sites; hosts of their own are in `namespaces`. On loopback nodes are kept apart
-by bans, since nothing else tells two of them from each other there.
+The other implementation is in `namespaces`. On loopback there is no packet filter between the nodes, so a
+partition is made by having them ban each other's node keys.
 """
 
 from __future__ import annotations
@@ -18,36 +18,36 @@ from .record import NetworkRecord, NodeRecord
 
 LOOPBACK: Final = "127.0.0.1"
 PARTITIONED: Final = "testnet partition"
-"""Reason of the bans that keep the groups of a partition apart; other bans are left alone."""
+"""The reason given for the bans that make up a partition. Bans with other reasons are left alone."""
 ANSWER_SECONDS: Final = 5.0
-"""A node that does not answer within this time is left as it is."""
+"""How long to wait for a node's API when changing its bans. A node that times out is skipped."""
 
 
 class Site(Protocol):
-    """Addresses and processes of nodes, and the way between them."""
+    """The environment in which a test network's nodes run: loopback addresses or network namespaces."""
 
     def places(self, name: str) -> tuple[str, str | None]:
-        """Return HOST:PORT for the peers and for the API of a node that starts for the first time.
+        """Return the peer and API addresses (HOST:PORT) for a node's first start.
 
-        None for the API: any port of loopback.
+        An API address of None means any free loopback port.
         """
         ...
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:
-        """Return the command line that runs `command` where a node is."""
+        """Return the command line that runs `command` on the host of the node `name`."""
         ...
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Let running nodes reach those that the record's partition does not keep from them, and nobody else."""
+        """Apply the record's partition, or the absence of one, to the running nodes `names`."""
         ...
 
     def remove(self) -> None:
-        """Take away what was made for it; nothing happens where nothing is left."""
+        """Delete any system resources that were created for the network. Calling it again does nothing."""
         ...
 
 
 def site_of(record: NetworkRecord) -> Site:
-    """Return the site of a network."""
+    """Return the `Site` in which a recorded network runs: loopback or network namespaces."""
     if record.lan is None:
         return Loopback(record)
     from .namespaces import Namespaces
@@ -56,22 +56,21 @@ def site_of(record: NetworkRecord) -> Site:
 
 
 class Loopback:
-    """All nodes on this machine, on Linux each at an address of its own."""
+    """The `Site` implementation that runs all nodes on loopback. On Linux, each gets its own 127.x address."""
 
     def __init__(self, record: NetworkRecord) -> None:
-        """Take the names."""
         self._names = list(record.nodes)
 
     def places(self, name: str) -> tuple[str, None]:
-        """Return a place for peers that is free at this moment."""
+        """Return a currently free loopback address for peers, and None to let the API choose its port."""
         return _free_place(self._names.index(name) + 1), None
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:
-        """Return the command line as it is."""
+        """Return `command` unchanged, since all nodes run directly on this machine."""
         return list(command)
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Make the bans of running nodes those of the record; they end connections at once."""
+        """Make each named node ban exactly the nodes on other sides of the partition. A ban disconnects at once."""
         from ...node.keys.node_key import open_node_key
 
         keys = {name: open_node_key(record.data_dir(name).root).public.hex() for name in record.nodes}
@@ -82,7 +81,7 @@ class Loopback:
         asyncio.run(_keep_out([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
 
     def remove(self) -> None:
-        """Nothing was made."""
+        """Do nothing, since loopback needs no system resources."""
 
 
 async def _keep_out(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
@@ -95,7 +94,7 @@ async def _keep_out_at(node: NodeRecord, keys: set[str], token: str) -> None:
 
     if node.url is None:
         return
-    # One that is frozen does not answer. The others keep it out meanwhile, and it is told when it goes on.
+    # A suspended node does not answer. The others ban it meanwhile, and `thaw` updates its bans later.
     with suppress(UnreachableError):
         async with NodeApi(node.url, token=token, request_seconds=ANSWER_SECONDS) as client:
             bans = (await client.get("/v1/bans"))["bans"]
@@ -108,7 +107,7 @@ async def _keep_out_at(node: NodeRecord, keys: set[str], token: str) -> None:
 
 
 def _free_place(number: int) -> str:
-    """Return HOST:PORT for node `number` (from 1 on), free at this moment: on Linux an address of its own."""
+    """Return a currently free HOST:PORT for node `number` (from 1). On Linux, each node gets its own IP address."""
     host = f"127.0.{number >> 8}.{number & 0xFF}" if sys.platform == "linux" else LOOPBACK
     with socket.socket() as place:
         place.bind((host, 0))

@@ -1,7 +1,7 @@
-"""Who names whom in a test network.
+"""Computes which nodes connect to which for each value of `testnet up --topology`.
 
-Owns the shapes that `testnet up --topology` offers, as pure functions of their arguments. A link is opened by
-the node with the greater number, so that two nodes never dial each other at the same time.
+The node with the higher number opens each connection, so that two nodes never dial each other at the same
+time.
 """
 
 from __future__ import annotations
@@ -16,32 +16,33 @@ DEFAULT_DEGREE: Final = 3
 
 
 class Topology(StrEnum):
-    """Shape of a test network."""
+    """The pattern of connections between the nodes of a test network."""
 
     GOSSIP = "gossip"
-    """Everybody names the first node and finds the others by itself."""
+    """Every node connects to the first node, and discovers the others through it."""
     MESH = "mesh"
-    """Everybody with everybody."""
+    """Every node connects to every other node."""
     RING = "ring"
-    """Everybody with two neighbours."""
+    """Every node connects to its two neighbours in a circle."""
     RANDOM = "random"
-    """A connected graph by chance."""
+    """The nodes form a random connected graph."""
 
     @property
     def is_fixed(self) -> bool:
-        """Tell whether nodes keep to the links that they were given."""
+        """Whether nodes use only their configured connections, instead of discovering more peers."""
         return self is not Topology.GOSSIP
 
 
 Link = tuple[int, int]
-"""Numbers of two nodes from 0 on, the smaller one first."""
+"""A connection, as the zero-based indexes of two nodes with the smaller one first."""
 
 
 def links(topology: Topology, nodes: int, *, degree: int = DEFAULT_DEGREE, seed: int = 0) -> frozenset[Link]:
-    """Return the links of a network of `nodes` nodes.
+    """Return the connections of a network of `nodes` nodes.
 
-    `random` is a tree by chance, so that all nodes are connected, and then links by chance until there are
-    `degree` of them for each node on average, or as many as there can be. `seed` decides all of it.
+    The random topology starts with a random spanning tree, so that all nodes are connected. It then adds
+    random connections until the average per node is `degree`, or the graph is complete. `seed` makes it
+    repeatable.
     """
     if topology is Topology.MESH:
         return frozenset(combinations(range(nodes), 2))
@@ -54,7 +55,7 @@ def links(topology: Topology, nodes: int, *, degree: int = DEFAULT_DEGREE, seed:
 
 def _ring(nodes: int) -> Iterator[Link]:
     yield from ((number - 1, number) for number in range(1, nodes))
-    if nodes > 2:  # two nodes have one link
+    if nodes > 2:  # with two nodes, this would repeat their only link
         yield 0, nodes - 1
 
 

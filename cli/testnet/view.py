@@ -1,7 +1,4 @@
-"""How a test network is shown: branches first, then nodes, in as many lines and columns as there are.
-
-Owns what is drawn on a terminal (rich), what programs read instead, and the words for both. Asks nobody anything.
-"""
+"""Formats a test network's branches and nodes as tables that fit the terminal, as plain rows, or as JSON."""
 
 from __future__ import annotations
 
@@ -30,23 +27,23 @@ HEADINGS: Final = (
     "EQUIVOCATORS",
 )
 NARROW: Final = ("NODE", "HEIGHT", "TIP", "BRANCH", "PEERS", "MEMPOOL", "API AND EXPLORER")
-"""Columns where there is no room for all of them."""
+"""The columns of the node table on a terminal that is too narrow for all of them."""
 WIDE_FROM: Final = 132
-"""Columns of a terminal from which on all is shown."""
+"""The smallest terminal width, in characters, at which all columns are shown."""
 BRANCH_HEADINGS: Final = ("BRANCH", "NODES", "HEIGHT", "TIP", "FORK POINT", "DEPTH")
 NUMBERS: Final = frozenset({"NODES", "HEIGHT", "PEERS", "MEMPOOL", "EQUIVOCATORS", "PID", "DEPTH"})
 TIP_DIGITS: Final = 16
 SHORT_DIGITS: Final = 8
 BRANCHES_SHOWN: Final = 5
 ROWS_MIN: Final = 3
-"""Nodes are shown at least, however small the terminal is."""
+"""The smallest number of node rows that are shown, however short the terminal is."""
 MINER_MARK: Final = "*"
 OTHER_LINES: Final = 4
-"""Headings, the line between the tables, and a line of words at the end."""
+"""The lines of the display that are not table rows: two headings, a blank line and the summary."""
 
 
 def branch_names(branches: Sequence[Branch]) -> dict[str, str]:
-    """Return where each node is: on `main` or on `fork N`, and `-K` behind that where it is K blocks behind."""
+    """Map each node's name to its branch, `main` or `fork N`, followed by ` -K` if it is K blocks behind."""
     return {
         node: f"{_name(place)} -{behind}" if behind else _name(place)
         for place, branch in enumerate(branches)
@@ -59,7 +56,7 @@ def _name(place: int) -> str:
 
 
 def summary(branches: Sequence[Branch]) -> str:
-    """Say in one line whether the nodes agree."""
+    """Return one line that says how many forks there are, and how many nodes are behind."""
     if not branches:
         return "no node answers"
     behind = [count for branch in branches for count in branch.nodes.values() if count]
@@ -72,7 +69,7 @@ def summary(branches: Sequence[Branch]) -> str:
 
 
 def cells(view: NodeView, branch: str) -> dict[str, str]:
-    """Return the row of a node by heading."""
+    """Return the cells of a node's table row, keyed by column heading."""
     node, status = view.node, view.status
     silent = "no answer" if view.is_running else "ended"
     return {
@@ -90,7 +87,7 @@ def cells(view: NodeView, branch: str) -> dict[str, str]:
 
 
 def rows(views: Sequence[NodeView], branches: Sequence[Branch]) -> list[tuple[str, ...]]:
-    """Return the rows under `HEADINGS`."""
+    """Return one row for each node, with the cells in the order of `HEADINGS`."""
     names = branch_names(branches)
     return [
         tuple(cells(view, names.get(view.node.name, ""))[heading] for heading in HEADINGS) for view in views
@@ -105,7 +102,7 @@ def drawn(
     width: int,
     height: int,
 ) -> RenderableType:
-    """Return the picture for a terminal of this size."""
+    """Return the branch table, the node table and a summary, fitted to a terminal of the given size."""
     from rich.console import Group
     from rich.text import Text
 
@@ -136,7 +133,7 @@ def _line(words: str, style: str) -> Text:
 
 
 def _spans(group: Sequence[str], known: Sequence[str]) -> str:
-    """Return the numbers of nodes, those that follow each other as FIRST-LAST."""
+    """Format a group's node numbers as ranges, such as "1-3, 5"."""
     numbers = sorted(known.index(name) + 1 for name in group)
     spans: list[list[int]] = []
     for number in numbers:
@@ -148,7 +145,7 @@ def _spans(group: Sequence[str], known: Sequence[str]) -> str:
 
 
 def _fitting(views: Sequence[NodeView], names: Mapping[str, str], room: int) -> list[NodeView]:
-    """Return as many nodes as there is room for: those that nothing is wrong with are left out first."""
+    """Choose at most `room` nodes to show, preferring those that are silent, on a fork or behind."""
 
     def trouble(view: NodeView) -> int:
         name = names.get(view.node.name, "")
@@ -194,7 +191,7 @@ def _table(headings: Sequence[str]) -> Table:
 
 
 def as_json(record: NetworkRecord, views: Sequence[NodeView], branches: Sequence[Branch]) -> dict[str, Any]:
-    """Return all of it for programs."""
+    """Return the status of the network and its nodes as the object that --json prints."""
     return {
         "dir": str(record.root),
         "network_id": record.network_id.hex(),
