@@ -1,4 +1,16 @@
-"""The producer: data sets, training, generation, clustering, release filter and image store.
+"""The producer's pipeline: from photographs of real faces to a batch of synthetic ones that is ready to register.
 
-Nothing here knows a node or a network: what has to be anchored is handed to a *submit* callable.
+The method is PPSA-GAN (Ul Ghani et al. 2024): a DCGAN with self-attention, whose images are clustered and
+recorded on a ledger. `data` decodes a data set and holds out some people. `training` fits the networks of
+`model` to the others, optionally with differential privacy. `batch` then renders faces (`faces`), drops those
+that are too close to a training face, clusters the rest (`clusters`) and writes a batch folder. `metrics`,
+`privacy` and `report` measure a generator, and `expression` is a separate classifier of facial expressions.
+
+Two requirements shape the code. An auditor must be able to render a registered image again, so an image
+depends only on the generator's file, a seed, an index and the micro-batch size. And real faces, and features
+computed from them, must stay at the producer's site, so only hashes and aggregate statistics are published.
+
+This package never talks to a node. Each step describes itself in a stage record (`stages`) that links to the
+records of its inputs. The command line signs and submits these records with the batch, and they become each
+image's provenance.
 """

@@ -1,4 +1,4 @@
-"""The paper's ablation, which it tells in prose only: attention, smoothed labels, and the space of the clusters.
+"""Run the ablation that the paper only describes: self-attention, label smoothing and the clustering's feature space.
 
 Each variant is trained several times with different seeds. A difference between variants that is not clearly larger than the
 spread between the seeds of one variant is no effect, and on a small budget few are.
@@ -36,7 +36,7 @@ VARIANTS: Final = {
     "no attention": ("generator.attention=[]",),
     "hard labels": ("loss.real_label_low=1", "loss.fake_label_high=0"),
 }
-"""What is trained: overrides of the preset."""
+"""The configuration overrides of each variant, by the variant's name."""
 ROW_FILE = "row.json"
 RENDER_SEED = bytes(32)
 
@@ -45,7 +45,7 @@ OnStep = Callable[[str], object]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingRow:
-    """One variant over all its seeds."""
+    """The results of one variant over all its seeds."""
 
     variant: str
     overrides: tuple[str, ...]
@@ -54,7 +54,6 @@ class TrainingRow:
     images_per_second: float
 
     def to_json(self) -> dict[str, object]:
-        """With mean and spread."""
         spread = float(np.std(self.distances, ddof=1)) if len(self.distances) > 1 else None
         return {
             "variant": self.variant,
@@ -68,20 +67,22 @@ class TrainingRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterRow:
-    """One space in which the same images were clustered."""
+    """The results of clustering the same images in one feature space."""
 
     space: str
     dimensions: int
     silhouette_here: float | None
-    """In the space itself; spaces do not compare by it."""
+    """Silhouette score in this row's own feature space. It is not comparable between rows."""
     silhouette_pixels: float | None
-    """Of the same labels among the pixels' principal components: this one compares."""
+    """Silhouette score of the same clusters in the PCA space of the pixels. It is comparable between rows."""
     agreement: float
-    """Adjusted Rand index with another clustering by principal components; that of the same space is the scale, for
-    k-means from another start finds other clusters."""
+    """Adjusted Rand index against a reference clustering in the PCA space.
+
+    The PCA row is the baseline: even there it is below 1, because k-means finds other clusters from another
+    start.
+    """
 
     def to_json(self) -> dict[str, object]:
-        """Rounded."""
         return {
             "space": self.space,
             "dimensions": self.dimensions,
@@ -93,13 +94,13 @@ class ClusterRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AblationOptions:
-    """Budget."""
+    """The size of an ablation study."""
 
     images: int
-    """Images shown in each training."""
+    """Number of images shown in each training run."""
     seeds: int
     count: int
-    """Faces generated for each distance, and clustered."""
+    """Number of faces generated for each Fréchet distance and for the clustering."""
     clusters: int
     holdout_share: float
 
@@ -114,7 +115,7 @@ def run_trainings(
     device: Device,
     on_step: OnStep = lambda _: None,
 ) -> list[TrainingRow]:
-    """Train every variant with every seed; what `out` holds already from the same budget is not trained again."""
+    """Train every variant with every seed. Finished runs in `out` that have the same settings are reused."""
     _, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     unseen = network.features(held_out.images).pooled
     rows = []
@@ -172,7 +173,7 @@ def compare_spaces(images: Pixels, network: FeatureNetwork, *, clusters: int) ->
 def write_ablation(
     out: Path, trainings: Sequence[TrainingRow], spaces: Sequence[ClusterRow], facts: Mapping[str, object]
 ) -> dict[str, object]:
-    """Write `ablation.json` and return what it says."""
+    """Write `ablation.json` and return its content."""
     document = {
         **facts,
         "trainings": [row.to_json() for row in trainings],
@@ -219,7 +220,7 @@ def _train_once(
 
 
 def generate(generator: Path, count: int, device: Device) -> Pixels:
-    """The first `count` faces (N, H, W, 3) of a generator, the same latents for every variant."""
+    """Render the first `count` faces (N, H, W, 3) of a generator, from the same latents for every variant."""
     renderer = Renderer(load_generator(generator), seed=RENDER_SEED, device=device)
     return np.stack([pixels for _, pixels in renderer.render(range(count))])
 

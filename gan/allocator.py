@@ -1,7 +1,7 @@
-"""How the C library's allocator keeps memory that is not in use: for a process that computes on a CPU.
+"""Make glibc's allocator keep freed memory, which speeds up networks that run on a CPU.
 
-Each layer of a network wants some MiB for a moment. By default glibc gives them back to the system, which clears them again
-for the next layer; that takes up to a tenth of the time. A node wants the contrary (`node/allocator.py`).
+Each layer needs some MiB for a moment. By default glibc returns them to the kernel, which zeroes them again
+for the next layer; that takes up to a tenth of the time. A node needs the opposite (`node/allocator.py`).
 """
 
 from __future__ import annotations
@@ -12,20 +12,20 @@ from contextlib import suppress
 M_TRIM_THRESHOLD = -1
 M_MMAP_THRESHOLD = -3
 M_MMAP_MAX = -4
-"""Numbers of mallopt(3)."""
+"""The `M_` constants are parameter numbers of mallopt(3)."""
 SETTINGS = ((M_MMAP_THRESHOLD, 2**25), (M_TRIM_THRESHOLD, 2**29))
-"""Blocks below 32 MiB, which is the most that older versions take, stay until 512 MiB of them are free in a row."""
+"""Serve blocks below 32 MiB (the limit of older glibc) from the heap, and trim it only when 512 MiB are free."""
 TRAINING_SETTINGS = ((M_MMAP_MAX, 0), (M_TRIM_THRESHOLD, 2**31 - 1))
-"""Blocks of any size stay, until 2 GiB of them are free in a row."""
+"""Serve blocks of any size from the heap, and trim it only when 2 GiB are free."""
 
 
 def keep_freed_memory() -> None:
-    """Let what is freed stay with the process, where the C library has such settings (musl and macOS have none)."""
+    """Keep freed memory in the process for reuse. This has no effect with musl or on macOS."""
     _set(SETTINGS)
 
 
 def keep_large_blocks() -> None:
-    """The same for a training, whose every step asks again for all that the one before has freed."""
+    """Keep freed blocks of any size in the process, because every training step allocates them again."""
     _set(TRAINING_SETTINGS)
 
 

@@ -1,4 +1,4 @@
-"""One place that chooses where tensors live and in which precision they are multiplied."""
+"""Choose the device (CPU or GPU) and the floating-point precision for training and rendering."""
 
 from __future__ import annotations
 
@@ -15,32 +15,32 @@ CHOICES = ("auto", "cpu", "cuda")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Device:
-    """Where a run computes."""
+    """A torch device, and whether to compute in bfloat16 on it."""
 
     torch_device: torch.device
     bf16: bool
 
     @property
     def name(self) -> str:
-        """What the run says it computed on."""
+        """A description for reports: the GPU's model, or the number of CPU threads."""
         if self.torch_device.type == "cuda":
             return torch.cuda.get_device_name(self.torch_device)
         return f"cpu, {torch.get_num_threads()} threads"
 
     def autocast(self) -> AbstractContextManager[object]:
-        """bf16 where the device gains from it, nothing otherwise."""
+        """Return a context that computes in bfloat16 if `bf16` is set, and otherwise has no effect."""
         if not self.bf16:
             return nullcontext()
         return torch.autocast(self.torch_device.type, dtype=torch.bfloat16)
 
     def synchronize(self) -> None:
-        """Wait for queued work, so that a measured time is a time."""
+        """Wait for queued GPU work, so that timings include it."""
         if self.torch_device.type == "cuda":
             torch.cuda.synchronize(self.torch_device)
 
 
 def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
-    """Resolve `auto`, `cpu` or `cuda` (GPU `number`); bf16 only where the hardware multiplies it."""
+    """Open the device `auto`, `cpu` or `cuda` (GPU `number`). bfloat16 is enabled only if the hardware supports it."""
     if name not in CHOICES:
         raise ConfigError("unknown device", expected=", ".join(CHOICES), got=name)
     has_cuda = torch.cuda.is_available()
@@ -62,7 +62,7 @@ def _multiplies_bf16(kind: str) -> bool:
 
 
 def _imitates_bf16() -> bool:
-    """Whether this processor has AVX-512 alone. oneDNN takes bf16 there as well, and training takes 2.5 times as long."""
+    """Return whether the CPU has AVX-512 without native bfloat16. oneDNN then emulates it, 2.5 times slower."""
     return _has("avx512") and not (_has("avx512_bf16") or _has("amx_tile"))
 
 

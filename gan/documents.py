@@ -1,4 +1,4 @@
-"""The files of the producer: written whole or not at all, in one form of JSON, and read with a limit on their size."""
+"""Read the producer's JSON files with a size limit, and serialise JSON in one canonical form."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ DOCUMENT_BYTES_MAX = 16 * 2**20
 
 
 def read_document(path: Path) -> dict[str, Any] | None:
-    """The JSON object in a file; None where there is no file.
+    """Return the JSON object in a file, or None if the file does not exist.
 
     Raises:
         ReportError: the file is too large, or no JSON object.
@@ -30,10 +30,10 @@ def read_document(path: Path) -> dict[str, Any] | None:
 
 
 def read_bounded(path: Path, most: int) -> bytes:
-    """A file's bytes, at most `most` of them.
+    """Return a file's bytes.
 
     Raises:
-        ReportError: there are more.
+        ReportError: the file is larger than `most` bytes.
     """
     size = path.stat().st_size
     if size > most:
@@ -42,6 +42,6 @@ def read_bounded(path: Path, most: int) -> bytes:
 
 
 def canonical_json(value: object) -> bytes:
-    """Sorted, compact UTF-8 JSON with one trailing newline."""
+    """Serialise a value as compact UTF-8 JSON with sorted keys and one trailing newline."""
     text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return text.encode() + b"\n"

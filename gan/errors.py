@@ -1,4 +1,4 @@
-"""Errors of the producer: each says what was expected, what was got and what to do."""
+"""The errors that the producer's pipeline raises. The command line prints them and uses their exit codes."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from ..media.errors import MissingPackageError as MissingPackageError  # noqa: P
 FAILED = 2
 
 ProducerError = ExplainedError
-"""Base of everything the producer raises on purpose, including the errors of marking."""
+"""The base class of the errors that the producer's pipeline and marking raise."""
 
 
 class DatasetError(ProducerError):
-    """A data set is missing, empty, or holds something that is no image."""
+    """A data set is missing or empty, or contains a file that cannot be used."""
 
 
 class CheckpointError(ProducerError):
@@ -31,7 +31,7 @@ class FilterError(ProducerError):
 
 
 class PrivacyError(ProducerError):
-    """A privacy guarantee or measurement is not to be had as asked."""
+    """A privacy guarantee or measurement is impossible with the given data or settings."""
 
     exit_code = REFUSED
 
@@ -51,4 +51,4 @@ class BatchFolderError(ProducerError):
 
 
 class ReportError(ProducerError):
-    """What a report is made of is missing or damaged."""
+    """An input file of a report is missing, damaged or belongs to another run."""

@@ -1,4 +1,4 @@
-"""Charts as PNG: loss curves, cluster scatter, cluster sizes. No display, no global state."""
+"""Draw the charts of training, clustering and evaluation as PNG files, without a display or global Matplotlib state."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SCORE_NAMES = ("d_real", "d_fake", "penalty")
 
 
 def loss_curves(stats: Sequence[Mapping[str, float]], path: Path) -> None:
-    """Losses and scores over images seen, from the rows of `stats.jsonl`."""
+    """Plot losses and scores over images seen, from the rows of `stats.jsonl`."""
     figure, (upper, lower) = _figure(2)
     seen = [row["images_seen"] for row in stats]
     for axes, names in ((upper, LOSS_NAMES), (lower, SCORE_NAMES)):
@@ -37,7 +37,7 @@ def cluster_scatter(
     *,
     axes_names: tuple[str, str] = ("principal component 1", "principal component 2"),
 ) -> None:
-    """Points in the plane (N, 2), by default the first two principal components, coloured by cluster."""
+    """Plot points in the plane (N, 2), by default the first two principal components, coloured by cluster."""
     figure, (axes,) = _figure(1)
     axes.scatter(points[:, 0], points[:, 1], c=labels, cmap="nipy_spectral", s=4, linewidths=0)
     axes.set_xlabel(axes_names[0])
@@ -47,7 +47,7 @@ def cluster_scatter(
 
 
 def size_histogram(sizes: NDArray[np.int64], path: Path) -> None:
-    """How many clusters have how many members."""
+    """Write a histogram of the cluster sizes to `path`."""
     figure, (axes,) = _figure(1)
     axes.hist(sizes, bins=min(40, max(1, int(sizes.max() - sizes.min()) + 1)))
     axes.set_xlabel("faces in the cluster")
@@ -68,7 +68,7 @@ def _figure(rows: int) -> tuple[Figure, list[Axes]]:
 
 
 def roc_curve(points: Sequence[tuple[float, float]], area: float, path: Path) -> None:
-    """Receiver operating characteristic from (false, true) positive rates."""
+    """Write a ROC curve to `path`. `points` are pairs of false and true positive rates."""
     figure, (axes,) = _figure(1)
     axes.plot([x for x, _ in points], [y for _, y in points], linewidth=1.5)
     axes.plot([0, 1], [0, 1], linewidth=0.8, linestyle="--", color="grey")
@@ -79,7 +79,7 @@ def roc_curve(points: Sequence[tuple[float, float]], area: float, path: Path) ->
 
 
 def histogram_comparison(generated: NDArray[np.uint8], real: NDArray[np.uint8], path: Path) -> None:
-    """Share of each grey level, per colour, in two sets of images (N, H, W, 3)."""
+    """Plot the histograms of each colour channel for generated and real images (N, H, W, 3)."""
     figure, rows = _figure(3)
     for channel, axes in enumerate(rows):
         for name, images in (("generated", generated), ("held-out people", real)):

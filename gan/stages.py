@@ -1,7 +1,7 @@
-"""Stage records: what each step of the pipeline says about itself, before it is signed.
+"""Stage records describe the steps of the pipeline. Once signed and submitted, they are an image's provenance.
 
-A step writes `stage.json` beside its output: its own record preceded by those of all steps it
-used, so that any output can be anchored on its own. Record format: docs/batch-folder.md.
+Each step writes `stage.json` next to its output, with the records of all earlier steps followed by its own,
+so that any output can be submitted by itself. docs/batch-folder.md describes the format.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Submit(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageRecord:
-    """One step; `inputs` are labels of earlier records or hex statement ids."""
+    """The unsigned description of one pipeline step. `inputs` are labels of earlier records or hex statement ids."""
 
     label: str
     stage_type: StageType
@@ -51,7 +51,7 @@ class StageRecord:
     details: tuple[tuple[str, str], ...] = ()
 
     def __post_init__(self) -> None:
-        """Refuse what the payload's limits would refuse, while it can still be put right."""
+        """Check the protocol's limits now, so that a record does not fail only when it is submitted."""
         _check(self.label != "" and not is_statement_id(self.label), "label", self.label)
         _check(len(self.artifact) == len(ZERO_HASH), "artifact", self.artifact.hex())
         _check(len(self.inputs) <= MAX_STAGE_INPUTS, "number of inputs", str(len(self.inputs)))
@@ -64,7 +64,7 @@ class StageRecord:
             _check(fits, "length of a detail", key)
 
     def to_json(self) -> dict[str, object]:
-        """The record as docs/batch-folder.md describes it."""
+        """Return the record as docs/batch-folder.md describes it."""
         return {
             "label": self.label,
             "stage_type": self.stage_type.label,
@@ -94,18 +94,18 @@ class StageRecord:
 
 
 def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
-    """Facts as sorted text pairs; floats with six significant digits."""
+    """Convert facts to a stage record's details: sorted pairs of strings, with floats at six significant digits."""
     texts = {key: f"{fact:.6g}" if isinstance(fact, float) else str(fact) for key, fact in facts.items()}
     return tuple(sorted(texts.items(), key=lambda pair: pair[0].encode()))
 
 
 def is_statement_id(reference: str) -> bool:
-    """Whether a reference names a statement on chain rather than a label."""
+    """Return whether a reference names a statement on chain rather than a label."""
     return _STATEMENT_ID.fullmatch(reference) is not None
 
 
 def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRecord, ...]:
-    """`stages` followed by `added`, checked: labels unique, inputs known before they are used."""
+    """Append records to `stages`, checking that labels are unique and that each input is defined before its use."""
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:
@@ -117,7 +117,7 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
 
 
 def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
-    """Label of the last record of a type, if there is one."""
+    """Return the label of the last record of a type, if there is one."""
     found = [record.label for record in stages if record.stage_type is kind]
     return found[-1] if found else None
 
@@ -131,7 +131,7 @@ def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:
 
 
 def read_stages(path: Path) -> tuple[StageRecord, ...]:
-    """Read a `stage.json`; a missing file means nothing is known and gives no records."""
+    """Read the records of a `stage.json`. A missing file gives no records."""
     if not path.exists():
         return ()
     try:

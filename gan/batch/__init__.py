@@ -1,1 +1,16 @@
-"""A batch of faces: generated, filtered, chosen, clustered, stored and described."""
+"""Turn a trained generator into a batch folder that `facechain submit` can register.
+
+`produce` is the entry point. It renders candidates from index 0 on, and `selection` keeps those that pass the
+release filter and are not duplicates. A GAN can memorise its training images, so the release filter
+(`filter`, `face_filter`) rejects every candidate that is too similar to a training face. Its threshold is
+calibrated on held-out people.
+
+The remaining images are clustered, optionally watermarked, encoded as PNG and hashed. `folder` writes them
+with the records that go on the chain, `provenance` adds a stage record for each step, and `imagestore` can
+copy the files to a folder or bucket.
+
+Every image keeps its generator index, so anyone with the generator and the seed can render it again.
+Floating-point results depend on the batch shape and the number of threads. The work is therefore cut into
+fixed micro-batches of one thread each, and one process (`engine`) gives the same bytes as a Ray cluster
+(`ray_engine`).
+"""

@@ -1,7 +1,7 @@
-"""Where a batch is computed: in this process, or spread over a cluster (`ray_engine`).
+"""Engines render, filter and encode a batch's images. Those here run locally; `ray_engine` uses a cluster.
 
-Both do the same work on the same pieces, micro-batches aligned to the index, one thread each, so that they give the
-same bytes. What depends on all images, duplicates and clusters, stays with `produce`.
+All engines work on the same index-aligned micro-batches, with one thread each, so they give the same bytes.
+Steps that need all images at once, such as removing duplicates and clustering, are in `produce`.
 """
 
 from __future__ import annotations
@@ -25,27 +25,27 @@ OnDone = Callable[[int], object]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidates:
-    """One micro-batch and what the release filter says of it."""
+    """The images of micro-batch number `block`, with the release filter's decision for each."""
 
     block: int
     images: Pixels
-    """(m, H, W, 3)."""
+    """The rendered images, with shape (micro-batch size, H, W, 3)."""
     accepted: NDArray[np.bool_]
-    """(m,)."""
+    """One flag per image: true if it passed the release filter."""
 
 
 class Engine(Protocol):
-    """Renders and encodes."""
+    """The interface through which `produce` renders, filters and encodes images."""
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        """Micro-batches of these numbers, in order."""
+        """Render and filter the micro-batches with these numbers, in order."""
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """Encode, hash and store images (N, H, W, 3); `on_done` is told how many of them, now and then."""
+        """Encode, hash and store images (N, H, W, 3). `on_done` is called with the number of newly finished images."""
 
 
 class LocalEngine:
-    """This process, on all its processors."""
+    """An engine that runs in this process, on all CPU cores."""
 
     def __init__(
         self, renderer: Renderer, *, release_filter: ReleaseFilter | None, store: ImageStore | None
@@ -55,12 +55,10 @@ class LocalEngine:
         self._store = store
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        """See `Engine`."""
         for block, images in zip(blocks, self._renderer.render_micro_batches(blocks), strict=True):
             yield Candidates(block=block, images=images, accepted=judge(self._filter, images))
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """See `Engine`."""
         encoded = encode_images(indices, images)
         if self._store is not None:
             for data in encoded.files:
@@ -70,7 +68,7 @@ class LocalEngine:
 
 
 class MarkingEngine:
-    """Lets another engine render, and encodes in this process, since the key that signs marks stays here."""
+    """An engine that delegates rendering, but marks and encodes in this process, so that the signing key stays here."""
 
     def __init__(self, engine: Engine, *, mark: Mark, store: ImageStore | None) -> None:
         self._engine = engine
@@ -78,11 +76,10 @@ class MarkingEngine:
         self._store = store
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        """See `Engine`."""
         return self._engine.candidates(blocks)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """See `Engine`. Marks before anything is hashed: the marked file is what is registered."""
+        """Mark each file before hashing it, because the marked file is the one that gets registered."""
         encoded = encode_images(indices, images, on_image=lambda: on_done(1), mark=self._mark)
         if self._store is not None:
             for data in encoded.files:
@@ -91,7 +88,7 @@ class MarkingEngine:
 
 
 def judge(release_filter: ReleaseFilter | None, images: Pixels) -> NDArray[np.bool_]:
-    """Which of (m, H, W, 3) images may be released, the same wherever it is asked."""
+    """Return which of the images (N, H, W, 3) pass the release filter. The result does not depend on the core count."""
     if release_filter is None:
         return np.ones(len(images), dtype=np.bool_)
     with threadpool_limits(limits=1):  # sums split by thread would differ in the last bits

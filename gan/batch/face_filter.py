@@ -14,7 +14,7 @@ from .filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48
-"""Two images of so many people decide between the framings."""
+"""Number of people, with two images each, that `choose_framing` compares."""
 
 
 class FaceEmbedder:
@@ -24,7 +24,7 @@ class FaceEmbedder:
         self.network = FaceEmbedding(framing)
 
     def embed(self, images: Pixels) -> Floats:
-        """(N, R, R, 3) uint8 to (N, 128) unit vectors."""
+        """Map uint8 images (N, R, R, 3) to unit vectors (N, 128)."""
         points = self.network.embed(images)
         unit: Floats = points / np.linalg.norm(points, axis=1, keepdims=True)
         return unit
@@ -39,16 +39,14 @@ class FaceFilter(ReferenceFilter):
 
     @property
     def name(self) -> str:
-        """See `ReleaseFilter`."""
         return "top-1-face-similarity"
 
     def facts(self) -> dict[str, object]:
-        """See `ReleaseFilter`."""
         features = {"features": "dlib-face-embedding", "weights_sha256": SHA256, "framing": self.framing.name}
         return {**super().facts(), **features}
 
     def _enrol(self, training: FaceSet) -> tuple[FaceEmbedder, Floats]:
-        """Mirror images are not enrolled: the network recognises a mirrored face by itself."""
+        """Embed the training faces without mirrored copies, because the network recognises a mirrored face anyway."""
         self.framing = choose_framing(training)
         embedder = FaceEmbedder(self.framing)
         return embedder, embedder.embed(training.images)

@@ -1,10 +1,10 @@
-"""The release filter: no image leaves that is too close to a real face it was trained on.
+"""The release filter rejects generated images that are too close to a real face of the training set.
 
-Owns the interface, the calibration, and the filter on pixels, which is built in memory from the training faces and
-never written to disk. It recognises copies and near copies of a photograph. It is a safety net, not a proof: at
-32x32 it seldom recognises *another* photograph of the same person (the measured rate is in its details, and
-`face_filter` does better). Only aggregates are published; there is no accept-or-reject answer for a single image
-outside the producer.
+This module has the interface, the calibration and the pixel-based filter, which is built in memory from the
+training faces and never written to disk. It recognises copies and near copies of a photograph. It is a safety
+net, not a proof: at 32x32 it seldom recognises *another* photograph of the same person (its stage record has
+the measured rate, and `face_filter` does better). Only aggregates are published, never the decision for a
+single image.
 """
 
 from __future__ import annotations
@@ -33,42 +33,42 @@ Floats = NDArray[np.float32]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """What a filter says about a stack of images: (N,) true where an image may be released."""
+    """A release filter's decision on N images: `accepted` (N,) is true for those that may be released."""
 
     accepted: NDArray[np.bool_]
 
 
 class ReleaseFilter(Protocol):
-    """What `produce` asks before anything is clustered, stored or signed."""
+    """The check that every generated image must pass before it is clustered, stored or signed."""
 
     @property
     def name(self) -> str:
-        """Short name, goes on chain."""
+        """The filter's short name, which is recorded on the chain."""
 
     def check(self, images: Pixels) -> Verdict:
-        """Judge (N, H, W, 3) uint8 images."""
+        """Decide which of the uint8 images (N, H, W, 3) may be released."""
 
     def facts(self) -> dict[str, object]:
-        """Aggregates for the `filter` stage: thresholds and measured rates, no face."""
+        """Return the thresholds and measured rates for the `filter` stage record. They describe no single face."""
 
 
 class Embeds(Protocol):
-    """The features in which a `ReferenceFilter` compares images."""
+    """Maps images to the feature space in which a `ReferenceFilter` compares them."""
 
     def embed(self, images: Pixels) -> Floats:
-        """(N, H, W, 3) uint8 to (N, C) unit vectors."""
+        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Embedder:
-    """Pixels to unit vectors: principal components, whitened by the variation within a person."""
+    """Maps pixels to unit vectors by PCA, whitened by the variation between images of the same person."""
 
     mean: Floats
     matrix: Floats
 
     @classmethod
     def fit(cls, faces: FaceSet) -> Self:
-        """Fit on real faces; people with two or more images show what varies within a person."""
+        """Fit the projection to real faces. People with two or more images provide the within-person variation."""
         flat = _flatten(faces.images).astype(np.float64)
         mean = flat.mean(axis=0)
         centred = flat - mean
@@ -79,7 +79,7 @@ class Embedder:
         return cls(mean=mean.astype(np.float32), matrix=(basis @ whitening).astype(np.float32))
 
     def embed(self, images: Pixels) -> Floats:
-        """(N, H, W, 3) uint8 to (N, C) unit vectors."""
+        """Map uint8 images (N, H, W, 3) to unit vectors (N, C)."""
         points = (_flatten(images) - self.mean) @ self.matrix
         lengths = np.linalg.norm(points, axis=1, keepdims=True)
         unit: Floats = (points / np.maximum(lengths, 1e-12)).astype(np.float32)
@@ -88,22 +88,24 @@ class Embedder:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Calibration:
-    """Rates measured on real faces of people the references do not contain."""
+    """A release filter's threshold, and its error rates as measured on held-out people."""
 
     threshold: float
     """Cosine similarity from which two faces count as a match."""
     false_match_rate: float
-    """Share of impostor pairs at or above the threshold."""
+    """Share of pairs of different people whose similarity reaches the threshold."""
     impostor_pairs: int
     true_match_rate: float
-    """Share of pairs of different photographs of one person at or above it."""
+    """Share of pairs of photographs of the same person whose similarity reaches the threshold."""
     genuine_pairs: int
     unrelated_rejected: float
     """Share of unrelated real faces that the filter would reject."""
 
 
 class ReferenceFilter:
-    """Top-1 cosine similarity to every training face, plain and mirrored, below a threshold.
+    """A release filter that rejects an image whose cosine similarity to any training face reaches a threshold.
+
+    Mirrored training faces count too.
 
     Args:
         training: faces the generator saw.
@@ -129,15 +131,12 @@ class ReferenceFilter:
 
     @property
     def name(self) -> str:
-        """See `ReleaseFilter`."""
         return "top-1-similarity"
 
     def check(self, images: Pixels) -> Verdict:
-        """See `ReleaseFilter`."""
         return Verdict(accepted=self._nearest(images) < self.calibration.threshold)
 
     def facts(self) -> dict[str, object]:
-        """See `ReleaseFilter`."""
         found = self.calibration
         return {
             "features": FEATURES,
@@ -152,13 +151,13 @@ class ReferenceFilter:
         }
 
     def _enrol(self, training: FaceSet) -> tuple[Embeds, Floats]:
-        """Return the features, and in them the training faces, followed by any variants of them."""
+        """Return the embedder, and the embeddings of the training faces followed by those of their mirror images."""
         embedder = Embedder.fit(training)
         views = (training.images, training.images[:, :, ::-1])
         return embedder, np.concatenate([embedder.embed(images) for images in views])
 
     def _nearest(self, images: Pixels) -> Floats:
-        """Best similarity of each image; memory is that of one block, however many images there are."""
+        """Return each image's highest similarity to a training face. It works in blocks, to bound the memory."""
         best = [np.empty(0, dtype=np.float32)]
         for start in range(0, len(images), BLOCK):
             points = self._embedder.embed(images[start : start + BLOCK])

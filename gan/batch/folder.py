@@ -38,12 +38,12 @@ PERCEPTUAL_FILE = "perceptual.bin"
 IMAGES = "images"
 
 Mark = Callable[[bytes], bytes]
-"""Makes of a PNG file one with the same pixels that says where it comes from."""
+"""A function that adds provenance metadata to a PNG file without changing its pixels."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EncodedImages:
-    """Images with everything that is hashed of them, in ascending order of the index."""
+    """PNG files with their file, pixel and perceptual hashes, in ascending order of generator index."""
 
     indices: tuple[int, ...]
     width: int
@@ -54,7 +54,7 @@ class EncodedImages:
     perceptual: tuple[bytes, ...]
 
     def records(self, labels: Sequence[int]) -> Records:
-        """Packed records with each image's cluster."""
+        """Return the batch's records for the chain. `labels` has each image's cluster."""
         rows = zip(self.pixel_hashes, self.objects, self.indices, labels, strict=True)
         return Records.of(
             Record(pixel_hash=pixel, file_hash=item.file_hash, generator_index=index, cluster=int(label))
@@ -62,13 +62,12 @@ class EncodedImages:
         )
 
     def manifest(self) -> bytes:
-        """The manifest's bytes."""
         return manifest_bytes(self.objects)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFacts:
-    """What `batch.json` says beyond what follows from the images."""
+    """The fields of `batch.json` that cannot be derived from the images."""
 
     public: bool
     seed: bytes
@@ -87,7 +86,7 @@ def encode_images(
     on_image: Callable[[], object] = lambda: None,
     mark: Mark | None = None,
 ) -> EncodedImages:
-    """Encode (N, H, W, 3) uint8 images as PNG, mark them where asked to, and hash files, pixels and looks."""
+    """Encode uint8 images (N, H, W, 3) as PNG, apply `mark` if given, and compute file, pixel and perceptual hashes."""
     files: list[bytes] = []
     hashes: list[bytes] = []
     height, width = images.shape[1:3]
@@ -112,7 +111,7 @@ def encode_images(
 
 
 def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:
-    """Images that were encoded in parts, as if at once."""
+    """Concatenate groups of images that were encoded separately."""
     return EncodedImages(
         indices=tuple(itertools.chain.from_iterable(part.indices for part in parts)),
         width=parts[0].width,
@@ -125,7 +124,7 @@ def join_encoded(parts: Sequence[EncodedImages]) -> EncodedImages:
 
 
 def check_new(path: Path) -> None:
-    """Refuse a place where something is already."""
+    """Raise `BatchFolderError` if `path` already exists."""
     if path.exists():
         raise BatchFolderError(f"the batch folder {path} already exists", hint="choose another --out")
 
@@ -138,7 +137,7 @@ def write_batch(
     facts: BatchFacts,
     fill: Callable[[Path], object] = lambda _: None,
 ) -> Path:
-    """Write the folder; `fill` may add files of its own before it appears under its name.
+    """Write a batch folder atomically. `fill` may add files before the folder gets its final name.
 
     Raises:
         BatchFolderError: `path` exists already, or the batch is empty.

@@ -1,7 +1,6 @@
-"""Content-addressed image store over fsspec: a local folder by default, S3 and others by URL.
+"""A content-addressed image store on fsspec: a local folder by default, or S3 and others by URL.
 
-Object names are SHA-256 in hex; layout `HEX[0:2]/HEX`. What is read is hashed before it is
-believed.
+An object's name is its SHA-256 in hex, and its path is `HEX[0:2]/HEX`. Every read verifies the hash.
 """
 
 # ruff: noqa: PTH103, PTH116, PTH120 - paths as objects would double the time of a small image
@@ -20,11 +19,11 @@ from ..errors import MissingPackageError, StoreError
 HASH_BYTES = 32
 MAX_OBJECT_BYTES = 64 * 2**20
 BUCKETS: Final = frozenset({"abfs", "abfss", "az", "gcs", "gs", "oci", "oss", "s3", "s3a"})
-"""File systems of buckets. They know no folders, and an object appears in them whole or not at all."""
+"""The fsspec protocols of object stores. These have no folders, and write each object atomically."""
 
 
 class ImageStore:
-    """A store at a folder or URL.
+    """Stores image files under their SHA-256, in a folder or at a URL.
 
     Args:
         url: local path, or any URL that fsspec has a file system for.
@@ -57,17 +56,17 @@ class ImageStore:
         self._has_buckets = not BUCKETS.isdisjoint(names)
 
     def path(self, name: bytes) -> str:
-        """Where an object lies inside the file system."""
+        """Return the path of the object with this SHA-256."""
         if len(name) != HASH_BYTES:
             raise StoreError("object name", expected=f"{HASH_BYTES} bytes", got=str(len(name)))
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
     def check(self) -> None:
-        """Refuse a bucket that is out of reach or does not exist. None is made: the name may be mistyped.
+        """Check that the store's bucket exists. A missing one is not created, because its name may be mistyped.
 
         Raises:
-            StoreError: see above.
+            StoreError: the bucket does not exist or cannot be reached.
         """
         if not self._has_buckets:
             return
@@ -79,8 +78,10 @@ class ImageStore:
                 f"the image store has no bucket {bucket}", hint="check --store, or create the bucket"
             ) from error
         except OSError:
-            return  # who may write objects need not be allowed to look at the bucket
-        except Exception as error:  # a bucket's package has errors of its own: no credentials, no connection
+            return  # credentials may allow writing objects but not inspecting the bucket
+        except (
+            Exception
+        ) as error:  # storage libraries raise their own types for missing credentials or connections
             raise StoreError(
                 "cannot reach the image store",
                 got=f"{self.url}: {error}",
@@ -88,7 +89,7 @@ class ImageStore:
             ) from error
 
     def put(self, data: bytes) -> bytes:
-        """Store bytes and return their name; storing the same bytes again changes nothing."""
+        """Store bytes and return their SHA-256. Storing the same bytes again has no effect."""
         if len(data) > MAX_OBJECT_BYTES:
             raise StoreError("object too large", expected=f"{MAX_OBJECT_BYTES} bytes", got=str(len(data)))
         name = hashlib.sha256(data).digest()
@@ -117,7 +118,7 @@ class ImageStore:
             raise
 
     def _put_file(self, final: str, data: bytes) -> None:
-        """Write beside the final name and rename, so that a crash leaves no half of an object there."""
+        """Write to a temporary name and rename, so that a crash leaves no partial object."""
         self._files.makedirs(final.rsplit("/", 1)[0], exist_ok=True)
         temporary = _beside(final)
         try:
@@ -148,7 +149,7 @@ class ImageStore:
 
 
 def _write_here(final: str, data: bytes) -> None:
-    """Do what `_put_file` does on this machine's disk, in half its time: a batch has thousands of small images."""
+    """Write an object atomically to the local disk. This takes half the time of going through fsspec."""
     try:
         write_file(final, data, durability=Durability.NONE)
     except FileNotFoundError:  # the first object of its folder

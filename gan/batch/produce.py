@@ -1,6 +1,6 @@
-"""generate → filter → cluster → store → batch folder, in one go.
+"""Run the whole pipeline for one batch: generate, filter, cluster, store, and write the batch folder.
 
-Knows no node: the folder it writes is what gets submitted.
+No node is contacted. The caller submits the folder afterwards.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ CLUSTERING_FOLDER = "clustering"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProducedBatch:
-    """What a run of `produce` made."""
+    """The path of a batch that `produce` wrote, with counts of the images that it kept and dropped."""
 
     path: Path
     count: int
@@ -66,9 +66,12 @@ def produce(
     mark: Mark | None = None,
     watermarks: Watermarks | None = None,
 ) -> ProducedBatch:
-    """Make a batch folder at `out`; without a filter the batch will say `filter: none`.
+    """Write a batch folder at `out`. Without a release filter, the batch records `filter: none`.
 
-    `engine` computes it, with the filter and the store that it was given; without one this process does. `annotate` may add off-chain files to the folder before it appears under its name. `mark` marks each file before it is hashed; marks are signed, so the same seed then gives other files. `watermarks` are set, of that kind, in each image before that.
+    `engine` does the work with its own filter and store; by default this process does. `annotate` may add
+    off-chain files before the folder gets its final name. `watermarks` embeds a watermark in each image.
+    `mark` then adds metadata to each file before it is hashed. Marks are signed, so with them the same seed
+    gives different files.
     """
     _check(out, loaded, options, store, watermarks)
     renderer = Renderer(loaded, seed=options.seed, device=device, micro_batch=options.micro_batch)
@@ -120,7 +123,7 @@ def _check(
     store: ImageStore | None,
     watermarks: Watermarks | None,
 ) -> None:
-    """Refuse before anything is rendered what would fail after it."""
+    """Check the output path, options and store before any time is spent on rendering."""
     check_new(out)
     options.clustering.check_count(options.count)
     if watermarks is not None:
@@ -132,9 +135,9 @@ def _check(
 def _cluster(
     engine: Engine, selection: Selection, options: ProduceOptions, on_progress: Progress, *, is_final: bool
 ) -> tuple[Clustering, EncodedImages | None]:
-    """Return the clusters of images and, if all are released as they are, the images encoded meanwhile.
+    """Cluster the images, and encode them at the same time if possible. Otherwise the second result is None.
 
-    `is_final`: the pixels change no more. Images that may be withheld are neither encoded nor stored here.
+    Early encoding requires that the pixels will not change (`is_final`) and that no cluster can be withheld.
     """
     on_progress("cluster", 0, 1)
     clusters = _in_thread(
@@ -151,7 +154,7 @@ def _cluster(
 def _watermarked(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
-    """Return the images with the watermarks that lead to their registrations, and how many could carry none."""
+    """Embed each image's watermark. Return the new selection and the number of images for which that failed."""
     images, failed = selection.images.copy(), 0
     for number, index in enumerate(selection.indices):
         try:
@@ -202,13 +205,13 @@ def _encode(engine: Engine, selection: Selection, on_progress: Progress) -> Enco
 
 
 def _in_thread(work: Callable[[], Found]) -> Future[Found]:
-    """Start work beside this thread. Ctrl-C does not wait for it, as it would for that of an executor."""
+    """Run `work` in a daemon thread. Unlike with an executor, Ctrl-C does not wait for it to finish."""
     found: Future[Found] = Future()
 
     def run() -> None:
         try:
             found.set_result(work())
-        except BaseException as error:  # noqa: BLE001 - it is raised where the result is asked for
+        except BaseException as error:  # noqa: BLE001 - Future.result() re-raises it
             found.set_exception(error)
 
     Thread(target=run, name="beside", daemon=True).start()

@@ -1,4 +1,4 @@
-"""What a produced batch says about itself: the stage records of generation, filter and clustering."""
+"""Build the stage records that describe how a batch was generated, filtered and clustered."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ HISTOGRAM_BINS = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProduceOptions:
-    """What decides a batch besides the generator and the filter."""
+    """The settings that determine a batch, apart from the generator and the release filter."""
 
     count: int
     seed: bytes
@@ -37,7 +37,7 @@ class ProduceOptions:
     duplicate_rms: float = DEFAULT_RMS_LEVELS
     public: bool = True
     model_statement: str | None = None
-    """Hex id of a `training` statement already on chain; its records are then not repeated."""
+    """Hex id of a `training` statement that is already on the chain. If set, the model's records are not repeated."""
 
 
 def describe_batch(
@@ -51,7 +51,7 @@ def describe_batch(
     device: Device,
     release_filter: ReleaseFilter | None,
 ) -> tuple[StageRecord, ...]:
-    """All records that must be anchored for a batch, in order: the model's, then the batch's own."""
+    """Return all stage records to submit for a batch, in order: the model's, then the batch's own."""
     known = () if options.model_statement else model_stages
     model = options.model_statement or find_label(known, StageType.TRAINING)
     generation = _generation_record(
@@ -72,7 +72,7 @@ def generation_only(
     renderer: Renderer,
     device: Device,
 ) -> tuple[StageRecord, ...]:
-    """Records of images that were rendered and neither filtered nor clustered."""
+    """Return the stage records for images that were rendered but neither filtered nor clustered."""
     model = find_label(model_stages, StageType.TRAINING)
     record = StageRecord(
         label="generation",
@@ -144,7 +144,7 @@ def _filter_record(selection: Selection, release_filter: ReleaseFilter, source: 
 
 
 def clustering_record(clustering: Clustering, options: ClusteringOptions, source: str | None) -> StageRecord:
-    """Record of a clustering; `source` is the record of the images, where there is one."""
+    """Return the stage record of a clustering. `source` is the label of the record that produced the images, if any."""
     sizes = clustering.sizes
     quality = measure_quality(clustering, seed=hashlib.sha256(clustering.encode()).digest())
     return StageRecord(
@@ -175,7 +175,7 @@ def clustering_record(clustering: Clustering, options: ClusteringOptions, source
 
 
 def histogram(sizes: NDArray[np.int64]) -> str:
-    """Sizes of the clusters as `size:how many` in ascending order, cut to what a stage's detail may hold."""
+    """Format cluster sizes as ascending `size:count` pairs, binned if they would not fit into a stage detail."""
     values, counts = np.unique(sizes, return_counts=True)
     text = " ".join(f"{size}:{count}" for size, count in zip(values.tolist(), counts.tolist(), strict=True))
     if len(text) <= MAX_VALUE_BYTES:

@@ -1,4 +1,4 @@
-"""A batch computed by the workers of a Ray cluster (extra `ray`), byte for byte as one process computes it.
+"""Compute a batch on the workers of a Ray cluster (extra `ray`), with the same bytes as in a single process.
 
 Ray Data spreads the micro-batches over actors, each with a generator and a filter of its own, and gives the work of an actor
 that died to another one. Real faces never enter Ray's object store: each actor builds its filter from the data set itself.
@@ -29,14 +29,14 @@ from .folder import EncodedImages, encode_images, join_encoded
 from .imagestore import ImageStore
 
 ENCODE_IMAGES = 512
-"""Images that one call of a worker encodes."""
+"""Number of images that one Ray task encodes."""
 
 Rows = dict[str, NDArray[Any]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RayWork:
-    """What a worker needs to know; small, for it is sent to each of them."""
+    """The settings that are sent to every Ray worker. They name files instead of containing them."""
 
     generator: Path
     digest: bytes
@@ -48,14 +48,13 @@ class RayWork:
 
 
 class RayEngine:
-    """See `Engine`. Make it inside of `connected`."""
+    """An `Engine` that runs on Ray workers. Use it inside the `connected` context."""
 
     def __init__(self, work: RayWork, *, workers: int) -> None:
         self._work = work
         self._workers = workers
 
     def candidates(self, blocks: range) -> Iterator[Candidates]:
-        """See `Engine`."""
         import ray
 
         rows = ray.data.from_items([{"block": block} for block in blocks], override_num_blocks=len(blocks))
@@ -80,7 +79,6 @@ class RayEngine:
                 wanted = next(following, None)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """See `Engine`."""
         import ray
 
         starts = range(0, len(indices), ENCODE_IMAGES)
@@ -105,7 +103,7 @@ class RayEngine:
 
 
 class _RenderingWorker:
-    """An actor: loads once, renders and judges many micro-batches."""
+    """A Ray actor that loads the generator once, then renders and filters many micro-batches."""
 
     def __init__(self, work: RayWork) -> None:
         torch.set_num_threads(1)
@@ -121,7 +119,7 @@ class _RenderingWorker:
         self._filter = work.make_filter() if work.make_filter is not None else None
 
     def __call__(self, rows: Rows) -> Rows:
-        """One micro-batch a row."""
+        """Render and filter one micro-batch for each row."""
         images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
         accepted = np.stack([judge(self._filter, part) for part in images])
         return {"block": rows["block"], "images": images, "accepted": accepted}
@@ -138,7 +136,7 @@ def _encode_part(work: RayWork, part: dict[str, Any]) -> EncodedImages:
 
 @contextmanager
 def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
-    """Join the cluster at `address`, or start one of `workers` processes on this machine and end it after.
+    """Connect to the Ray cluster at `address`, or run a local one with `workers` processes until the block ends.
 
     Raises:
         MissingPackageError: Ray is not installed.
@@ -159,7 +157,7 @@ def connected(*, workers: int, address: str | None = None) -> Iterator[None]:
             )
         else:
             ray.init(address=address, log_to_driver=False, logging_level=logging.ERROR)
-    except Exception as error:  # Ray raises this very class when its processes take too long to start
+    except Exception as error:  # Ray raises a plain Exception when its processes take too long to start
         where = address or "started here"
         raise ConfigError(f"no Ray cluster answers ({where}: {str(error).splitlines()[0]})") from error
     context = ray.data.DataContext.get_current()

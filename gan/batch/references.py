@@ -1,4 +1,4 @@
-"""The release filter of a data set, built the same way wherever a batch is computed."""
+"""Build the release filter for a data set deterministically, so that every worker gets the same one."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def open_reference_filter(
 def calibrate_filter(
     faces: FaceSet, *, holdout_share: float, false_match_rate: float, kind: str = "pixels"
 ) -> ReferenceFilter:
-    """Calibrate one of `FILTERS` on one thread: sums split by thread would differ in the last bits."""
+    """Calibrate the release filter `kind`. It uses one thread, because parallel sums would differ in the last bits."""
     training, held_out = split_by_identity(faces, holdout_share=holdout_share)
     with threadpool_limits(limits=1):
         return FILTERS[kind](training, held_out, false_match_rate=false_match_rate)

@@ -1,4 +1,4 @@
-"""Which generated images go into a batch: rendered in order, filtered, without duplicates."""
+"""Select a batch's images: render candidates in index order, apply the release filter and drop duplicates."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ MAX_CANDIDATES_PER_IMAGE = 10
 
 
 Progress = Callable[[str, int, int], None]
-"""Called with a step's name, how much is done, and how much there is."""
+"""A progress callback that receives the step's name, the amount done and the total."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Selection:
-    """Images that passed, and how many did not."""
+    """The images chosen for a batch, with counts of the candidates that were dropped."""
 
     indices: tuple[int, ...]
     images: Pixels
@@ -31,10 +31,10 @@ class Selection:
     rejected: int
     duplicates: int
     withheld: int = 0
-    """Taken back because their clusters were too small."""
+    """Number of images that were dropped because their clusters were too small."""
 
     def without(self, gone: NDArray[np.bool_]) -> Selection:
-        """The images where `gone` (N,) is false; the others count as withheld."""
+        """Return a selection without the images where `gone` (N,) is true, and count those as withheld."""
         return replace(
             self,
             indices=tuple(np.asarray(self.indices, dtype=np.int64)[~gone].tolist()),

@@ -1,1 +1,1 @@
-"""Clusters of faces: their space, their centres, how well they are parted, and their files."""
+"""Cluster generated faces with k-means in a PCA space, measure the clusters' quality, and write them to files."""

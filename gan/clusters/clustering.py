@@ -1,6 +1,7 @@
-"""Clusters of synthetic faces, and what becomes of those that are too small.
+"""Cluster synthetic faces, and merge or withhold the clusters that are too small.
 
-They group pose, light, background and hair, as far as pixels tell (`feature_space`); it is not a space of identity.
+Clusters reflect pose, lighting, background and hair, because they are computed from pixels (`feature_space`).
+They do not reflect identity.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ FEATURE_SPACE = "pca-of-pixels"
 
 
 class SmallClusters(StrEnum):
-    """What becomes of clusters below the least size."""
+    """How to treat clusters that are below the minimum size."""
 
     MERGE = "merge"
     WITHHOLD = "withhold"
@@ -34,18 +35,17 @@ class SmallClusters(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusteringOptions:
-    """What decides a clustering besides the images."""
+    """The settings of a clustering."""
 
     clusters: int = DEFAULT_CLUSTERS
-    """How many; 0 lets `choose_clusters` choose."""
+    """Number of clusters. With 0, `choose_clusters` picks it."""
     k_min_cluster_size: int = 1
-    """Smaller clusters are merged or withheld. This is no k-anonymity."""
+    """Clusters with fewer images are merged or withheld. This does not provide k-anonymity."""
     small: SmallClusters = SmallClusters.MERGE
     components: int = DEFAULT_COMPONENTS
     backend: Backend = Backend.SKLEARN
 
     def __post_init__(self) -> None:
-        """Refuse values that have no meaning."""
         if not 0 <= self.clusters <= MAX_CLUSTERS:
             raise ConfigError("clusters", expected=f"1..{MAX_CLUSTERS}, or 0", got=str(self.clusters))
         if self.k_min_cluster_size < 1 or self.components < 1:
@@ -56,7 +56,7 @@ class ClusteringOptions:
             )
 
     def check_count(self, images: int) -> None:
-        """Refuse fewer images than clusters (ConfigError)."""
+        """Raise `ConfigError` if there are fewer images than clusters."""
         if images < self.clusters:
             raise ConfigError(
                 "more clusters than images",
@@ -89,14 +89,14 @@ class Clustering:
 
     @property
     def sizes(self) -> NDArray[np.int64]:
-        """Members of each cluster, (K,)."""
+        """The number of images in each cluster, with shape (K,)."""
         return np.bincount(self.labels[self.labels != WITHHELD], minlength=len(self.centroids)).astype(
             np.int64
         )
 
     @property
     def medoids(self) -> NDArray[np.int64]:
-        """Image nearest to each centroid among its members, (K,)."""
+        """For each cluster, the index of the member that is nearest to its centroid, with shape (K,)."""
         distances = ((self.points - self.centroids[self.labels]) ** 2).sum(axis=1)
         order = np.lexsort((distances, self.labels))
         order = order[self.labels[order] != WITHHELD]
@@ -105,11 +105,11 @@ class Clustering:
         return found
 
     def without(self, gone: NDArray[np.bool_]) -> Clustering:
-        """The same model for the images where `gone` (N,) is false."""
+        """Return this clustering without the images where `gone` (N,) is true."""
         return replace(self, labels=self.labels[~gone], points=self.points[~gone])
 
     def encode(self) -> bytes:
-        """The model (mean, basis, centroids) as safetensors; its SHA-256 is the stage's artifact."""
+        """Serialise mean, basis and centroids as safetensors. The clustering's stage record has their SHA-256."""
         from safetensors.numpy import save
 
         tensors = {"mean": self.mean, "basis": self.basis, "centroids": self.centroids}
@@ -119,7 +119,7 @@ class Clustering:
 def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -> Clustering:
     """Cluster (N, H, W, 3) uint8 images; the same images, options and seed give the same result.
 
-    `images` may be mapped from a file: its pixels are read in chunks, and what is kept of an image is its point.
+    `images` may be mapped from a file: it is read in chunks, and only the projections stay in memory.
 
     Raises:
         ConfigError: fewer images than clusters, or a backend that is not installed.
@@ -179,7 +179,7 @@ def merge_small(
 def withhold_small(
     labels: NDArray[np.int64], centroids: Floats, *, least: int
 ) -> tuple[NDArray[np.int64], Floats]:
-    """Give images of clusters below `least` members the label `WITHHELD`; the others count from 0 without gaps."""
+    """Label the images of clusters with fewer than `least` members `WITHHELD`, and renumber the other clusters from 0."""
     kept = np.bincount(labels, minlength=len(centroids)) >= max(1, least)
     numbers = np.where(kept, np.cumsum(kept) - 1, WITHHELD)
     return numbers[labels].astype(np.int64), centroids[kept]

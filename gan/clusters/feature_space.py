@@ -1,7 +1,8 @@
-"""The space in which faces are clustered: leading principal components of the pixels in [0, 1].
+"""Project faces onto the leading principal components of their pixels, the space in which they are clustered.
 
-Fitted on the very images that are clustered (a sample of them when they are many). It has no weights to download and sees
-no real face; Euclidean distance in it is pixel distance without the components that are mostly noise.
+The components are fitted to the images being clustered, or to a sample if there are many. This needs no
+downloaded weights and no real face. Euclidean distance in this space is pixel distance without the components
+that are mostly noise.
 """
 
 from __future__ import annotations
@@ -16,16 +17,16 @@ from ..data.datasets import Pixels
 FIT_SAMPLE = 20_000
 CHUNK_IMAGES = 8_192
 POINTS_IN_MEMORY_BYTES = 256 * 2**20
-"""Larger sets of points live in a temporary file."""
+"""Projections that are larger than this are kept in a memory-mapped temporary file."""
 
 FEW = 4
-"""Components are few if there are this many times as many dimensions."""
+"""The sparse eigensolver is used if the matrix has at least this many rows for each wanted component."""
 
 Floats = NDArray[np.float32]
 
 
 def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
-    """Images in the feature space, (N, C), read in chunks."""
+    """Project images onto the principal components, reading them in chunks. The result has shape (N, C)."""
     points = _room_for(len(images), len(basis))
     for start in range(0, len(images), CHUNK_IMAGES):
         centred = _flat(images[start : start + CHUNK_IMAGES])
@@ -35,7 +36,7 @@ def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
 
 
 def _flat(images: Pixels) -> Floats:
-    """Return a new array (N, D) of the pixels in [0, 1]. Callers change it in place: it takes hundreds of megabytes."""
+    """Return the pixels in [0, 1] as a new array (N, D). It can be huge, so callers modify it in place."""
     flat: Floats = np.divide(images.reshape(len(images), -1), np.float32(255), dtype=np.float32)
     return flat
 
@@ -48,7 +49,7 @@ def _room_for(count: int, components: int) -> Floats:
 
 
 def principal_components(images: Pixels, components: int) -> tuple[Floats, Floats, float]:
-    """Mean (D,), basis (C, D) and the share of the variance that it keeps, of at most `FIT_SAMPLE` images."""
+    """Fit PCA to at most `FIT_SAMPLE` images. Return mean (D,), basis (C, D) and the share of variance explained."""
     step = max(1, -(-len(images) // FIT_SAMPLE))
     centred = _flat(images[::step])
     mean = centred.mean(axis=0, dtype=np.float64).astype(np.float32)
@@ -71,9 +72,9 @@ def principal_components(images: Pixels, components: int) -> tuple[Floats, Float
 
 
 def _leading(products: NDArray[np.float64], count: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
-    """Largest eigenvalues (C,) of a symmetric matrix, in falling order, and their vectors (D, C).
+    """Return a symmetric matrix's `count` largest eigenvalues (C,), descending, and their eigenvectors (D, C).
 
-    To seek them alone takes a fifth of the time of a full decomposition. It wants them to be few.
+    If they are few, computing only these takes a fifth of the time of a full decomposition.
     """
     if count * FEW > len(products) or not products.any():
         values, vectors = np.linalg.eigh(products)

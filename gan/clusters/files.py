@@ -1,4 +1,4 @@
-"""What a clustering leaves on disk: the model, the labels, and pictures of both."""
+"""Write a clustering to disk: its model, each image's label, and charts."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ MEDOID_COLUMNS = 16
 
 
 def write_clustering(clustering: Clustering, names: Sequence[str], images: Pixels, folder: Path) -> bytes:
-    """Write model, labels, scatter, histogram and medoids of (N, H, W, 3) images; returns the model's SHA-256."""
+    """Write a clustering's model, labels, charts and medoid images into `folder`. Return the model's SHA-256."""
     folder.mkdir(parents=True, exist_ok=True)
     model = clustering.encode()
     labels = ["" if label == WITHHELD else str(label) for label in clustering.labels.tolist()]
@@ -56,7 +56,7 @@ def write_clustering(clustering: Clustering, names: Sequence[str], images: Pixel
 
 
 def write_umap(clustering: Clustering, folder: Path, *, seed: bytes) -> None:
-    """Scatter of a UMAP embedding (McInnes et al. 2018) of the feature space.
+    """Write a scatter plot of the clusters in a UMAP embedding (McInnes et al. 2018).
 
     Raises:
         MissingPackageError: umap-learn is not installed.
@@ -76,7 +76,7 @@ def _umap(points: Floats, random_state: int) -> Floats:
     neighbours = max(2, min(UMAP_NEIGHBOURS, len(points) - 1))
     embedding = umap.UMAP(n_neighbors=neighbours, random_state=random_state, n_jobs=1)
     with warnings.catch_warnings():
-        # From 0.6 on it tells that a later release will place the points differently: nothing a user can act on.
+        # umap-learn 0.6 warns that a later release will place points differently. Users cannot act on that.
         warnings.simplefilter("ignore", FutureWarning)
         return np.asarray(embedding.fit_transform(points), dtype=np.float32)
 

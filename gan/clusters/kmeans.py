@@ -16,28 +16,28 @@ from .feature_space import Floats
 
 MINI_BATCH = 4_096
 LEAST_STEPS = 120
-"""Passes are repeated until so many mini-batches were seen."""
+"""Passes over the points are repeated until k-means has seen this many mini-batches."""
 MAX_PASSES = 100
 FAISS_PASSES = 20
 FAISS_POINTS_PER_CLUSTER = 256
-"""faiss takes a sample of so many points for each cluster."""
+"""Number of points per cluster in the sample on which faiss trains."""
 LABEL_CHUNK = 65_536
 CHOICES = (8, 16, 32, 64, 125, 250, 500)
 LEAST_POINTS_PER_CLUSTER = 8
 CHOICE_SAMPLE = 4_000
 KEPT_GAIN = 0.9
-"""The chosen number keeps this share of what the largest one explains."""
+"""`choose_clusters` requires this share of the variance that the largest number of clusters explains."""
 
 
 class Backend(StrEnum):
-    """What finds the centroids."""
+    """The library that runs k-means."""
 
     SKLEARN = "sklearn"
     FAISS = "faiss"
 
 
 def find_centroids(points: Floats, clusters: int, *, backend: Backend, random_state: int) -> Floats:
-    """Centroids (K, C) of points (N, C).
+    """Run k-means on points (N, C) and return the centroids (K, C).
 
     Raises:
         MissingPackageError: the backend is not installed.
@@ -82,7 +82,7 @@ def _faiss(points: Floats, clusters: int, random_state: int) -> Floats:
 
 
 def nearest_centroids(points: Floats, centroids: Floats) -> NDArray[np.int64]:
-    """Number of the nearest centroid for each point, (N,)."""
+    """Return the index of the nearest centroid for each point, with shape (N,)."""
     norms = (centroids.astype(np.float64) ** 2).sum(axis=1)
     labels = np.empty(len(points), dtype=np.int64)
     for start in range(0, len(points), LABEL_CHUNK):
@@ -94,11 +94,11 @@ def nearest_centroids(points: Floats, centroids: Floats) -> NDArray[np.int64]:
 
 
 def choose_clusters(points: Floats, *, random_state: int) -> int:
-    """The least of `CHOICES` that explains nearly as much variance as the largest one.
+    """Return the smallest number of clusters in `CHOICES` that explains nearly as much variance as the largest.
 
-    Faces lie on a continuum: silhouette and its like fall steadily with the number of clusters and would always name the
-    smallest. So the criterion is how much of the variance between faces the cluster says (1 - inertia / total, on a
-    sample), and where more clusters stop to pay: `KEPT_GAIN` of the most that is to be had.
+    Faces lie on a continuum, so the silhouette and similar scores fall steadily with the number of clusters
+    and would always pick the smallest. Instead, the explained variance (1 - inertia / total, on a sample)
+    must reach `KEPT_GAIN` of the largest choice's.
     """
     draw = np.random.Generator(np.random.Philox(random_state))
     count = min(len(points), CHOICE_SAMPLE)

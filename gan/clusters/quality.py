@@ -1,4 +1,4 @@
-"""How well clusters are parted: the usual three figures, each with the number of points it was taken on."""
+"""Measure how well clusters are separated: silhouette score, Davies-Bouldin index and inertia."""
 
 from __future__ import annotations
 
@@ -10,25 +10,24 @@ from ..model.latents import derive_seed
 from .clustering import WITHHELD, Clustering
 
 SILHOUETTE_SAMPLE = 5_000
-"""Silhouettes compare all pairs; more points are sampled."""
+"""Most points on which the silhouette score is computed, because it compares all pairs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterQuality:
-    """Figures of one clustering; None where they are not defined (a single cluster)."""
+    """Quality scores of one clustering. A score is None if it is undefined, as for a single cluster."""
 
     silhouette: float | None
-    """Mean over a sample, -1..1, higher is better (Rousseeuw 1987)."""
+    """Mean silhouette score of a sample, from -1 to 1. Higher is better (Rousseeuw 1987)."""
     silhouette_points: int
     davies_bouldin: float | None
-    """Lower is better (Davies and Bouldin 1979)."""
+    """The Davies-Bouldin index (1979). Lower is better."""
     inertia: float
-    """Mean squared distance to the own centroid."""
+    """Mean squared distance from a point to its cluster's centroid."""
     variance_explained: float
-    """1 - inertia over the variance of all points."""
+    """Share of the variance that the clusters explain: 1 - inertia / total variance."""
 
     def to_json(self) -> dict[str, object]:
-        """Rounded, for people and for a stage record."""
         return {
             "silhouette": _rounded(self.silhouette),
             "silhouette_points": self.silhouette_points,
@@ -39,7 +38,7 @@ class ClusterQuality:
 
 
 def measure_quality(clustering: Clustering, *, seed: bytes) -> ClusterQuality:
-    """Measure a clustering on the points that are in a cluster."""
+    """Compute a clustering's quality scores, ignoring withheld images."""
     from sklearn.metrics import davies_bouldin_score, silhouette_score
 
     kept = clustering.labels != WITHHELD

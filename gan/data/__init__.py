@@ -1,1 +1,1 @@
-"""Data sets of real faces as arrays in memory."""
+"""Read data sets of real faces from folders and zip archives into arrays, with the identity of each person."""

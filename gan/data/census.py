@@ -1,6 +1,6 @@
-"""How many files a data set has, how many of them were taken, and why the others were not.
+"""Count how many files of a data set were used, and why the others were left out.
 
-Owns the counts and their words. It holds kinds and numbers, never the name of a file: `dataset.json` keeps them.
+The counts are stored in a run's `dataset.json`, so they never include a file name.
 """
 
 from __future__ import annotations
@@ -22,18 +22,18 @@ UNDECIDED: Final = "faces without one expression of the seven"
 OTHER: Final = "other files"
 _ENDING: Final = re.compile(r"\.[a-z0-9]{1,8}")
 PACKED: Final = frozenset({".7z", ".bz2", ".gz", ".rar", ".tar", ".tgz", ".xz", ".zst"})
-"""Endings of archives that are not read: their content may belong to the data set."""
+"""Suffixes of unsupported archives. Users get a warning about these, because they may contain images."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Census:
-    """Counts that grow while a data set is read.
+    """Statistics that are collected while a data set is read.
 
     Attributes:
-        pictures: files that were taken.
-        tables: files that say something about the pictures.
-        left_out: number of files of each kind that were not taken.
-        remarks: what else a person should know, a sentence each.
+        pictures: number of images used.
+        tables: number of label tables read.
+        left_out: number of unused files, by reason.
+        remarks: warnings and notes for the user, one sentence each.
     """
 
     pictures: int = 0
@@ -43,7 +43,7 @@ class Census:
 
     @classmethod
     def of(cls, parts: Sequence[Census]) -> Census:
-        """Several data sets together."""
+        """Add up the statistics of several data sets."""
         return cls(
             pictures=sum(part.pictures for part in parts),
             tables=sum(part.tables for part in parts),
@@ -53,20 +53,20 @@ class Census:
 
     @property
     def found(self) -> int:
-        """All files, and rows of tables that are pictures, taken or not."""
+        """The total number of files, used or not. An image that is stored as a table row counts as a file."""
         return self.pictures + self.tables + self.left_out.total()
 
     def leave(self, kind: str) -> None:
-        """Count a file that is not taken."""
+        """Count one file as left out, for the reason `kind`."""
         self.left_out[kind] += 1
 
     def leave_file(self, path: str) -> None:
-        """Count a file that is no picture by the ending of its name."""
+        """Count a file that is not an image as left out, grouped by its suffix."""
         ending = PurePosixPath(path).suffix.lower()
         self.leave(f"{ending} files" if _ENDING.fullmatch(ending) else OTHER)
 
     def facts(self) -> dict[str, object]:
-        """Plain values for `dataset.json`."""
+        """Return the counts as they are stored in `dataset.json`."""
         return {
             "found": self.found,
             "pictures": self.pictures,
@@ -75,7 +75,7 @@ class Census:
         }
 
     def lines(self) -> list[str]:
-        """What a person is told, a line each."""
+        """Return a summary and any warnings, as lines to show to the user."""
         line = f"found {self.found:,}: {self.pictures:,} images used"
         if self.tables:
             line += f", {self.tables:,} table{'s' if self.tables > 1 else ''} read"
@@ -86,5 +86,5 @@ class Census:
         return [line, *(advice if packed else ()), *self.remarks]
 
     def reasons(self) -> str:
-        """What was left out, each kind with its number."""
+        """Format the reasons for leaving files out, each with its count."""
         return ", ".join(f"{kind} ({count:,})" for kind, count in sorted(self.left_out.items()))

@@ -1,6 +1,7 @@
-"""Data sets as one uint8 array in memory: from a folder, a zip archive or torchvision's CelebA.
+"""Load a data set of faces into one uint8 array, from a folder, a zip archive or torchvision's CelebA layout.
 
-Owns what a data set is: its pictures in their order, each one once, the people in them, and its digest.
+A `FaceSet` has each distinct image once, in a fixed order, with the person in it. Its digest identifies the
+exact data. `split_by_identity` holds out people for evaluation.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ IMAGE_SUFFIXES = SUFFIXES
 ARRAY_SUFFIX = ".npy"
 CELEBA_IMAGES = "img_align_celeba"
 HALF_RANGE = 127.5
-"""Half of what a byte spans: networks see pixels in [-1, 1], which is pixels / HALF_RANGE - 1."""
+"""Half the range of a byte. Networks take pixels in [-1, 1], computed as pixel / HALF_RANGE - 1."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,8 +64,8 @@ class FaceSet:
         identities: person of each image, or "" where unknown.
         digest: SHA-256 over every name and file, hex; names the exact data.
         source: where it came from, the last path component only.
-        census: what was found there, taken and left out.
-        former_digest: the digest by release 0.1.0, which counted copies as pictures of their own.
+        census: counts of the files that were used and left out.
+        former_digest: the digest as release 0.1.0 computed it, with duplicates included.
     """
 
     images: Pixels
@@ -80,11 +81,11 @@ class FaceSet:
 
     @property
     def resolution(self) -> int:
-        """Side of the images, pixels."""
+        """The width and height of the images, in pixels."""
         return int(self.images.shape[1])
 
     def subset(self, chosen: NDArray[np.bool_]) -> FaceSet:
-        """The images where `chosen` (N,) is true; the digest stays that of the whole."""
+        """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
         keep = np.flatnonzero(chosen)
         return replace(
             self,
@@ -95,7 +96,7 @@ class FaceSet:
 
 
 def open_array(path: Path) -> FaceSet:
-    """Map (N, H, W, 3) uint8 images from a NumPy file; pixels are read when they are needed.
+    """Memory-map uint8 images (N, H, W, 3) from a NumPy file.
 
     Raises:
         DatasetError: missing, no such array, or too many images.
@@ -123,10 +124,9 @@ def open_array(path: Path) -> FaceSet:
 
 
 def open_dataset(path: Path, *, resolution: int | None, progress: Progress | None = None) -> FaceSet:
-    """Decode a folder, zip or CelebA root into memory, resized to `resolution`.
+    """Decode a folder, zip archive or CelebA root into memory, resized to `resolution`.
 
-    Each picture counts once, wherever its copies lie. Without a resolution the images keep their size, which must
-    then be one and the same.
+    Duplicates are left out. Without a resolution the images keep their size, which must be the same for all.
 
     Raises:
         DatasetError: the path is missing, has no image, or images cannot be decoded.
@@ -167,7 +167,7 @@ def _unit_hash(key: str) -> float:
 
 
 def read_entries(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Names and bytes of the pictures and label tables in a folder or an archive, archives inside included.
+    """Yield the name and bytes of each image and label table in a folder or archive, including nested archives.
 
     Raises:
         DatasetError: whatever way the archive is broken in, or an entry is larger than its limit.

@@ -1,4 +1,4 @@
-"""Exact and near duplicates among synthetic images: the first by index stays, later ones leave."""
+"""Find exact and near duplicates among generated images. The one with the lowest index is kept."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ DEFAULT_RMS_LEVELS = 4.0
 POOLED_SIDE = 2
 BLOCK = 512
 ROUNDING = 1e-5
-"""Slack relative to the squares, so that rounding loses no pair."""
+"""Relative tolerance on squared distances, so that float rounding cannot hide a pair of duplicates."""
 
 Floats = NDArray[np.float32]
 
 
 def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> NDArray[np.bool_]:
-    """(N,) true for images that are not within `rms_levels` of an earlier one that stays.
+    """Return a mask (N,) of the images that differ from every earlier kept one by more than `rms_levels`.
 
     Averaging over cells never increases the root mean square difference (Jensen), so comparing
     pooled images first loses no pair; only the few pairs left are compared in full.
@@ -41,7 +41,7 @@ def unique_images(images: Pixels, *, rms_levels: float = DEFAULT_RMS_LEVELS) -> 
 def _near_pairs(
     pooled: Floats, rows: NDArray[np.int64], columns: NDArray[np.int64], rms_levels: float
 ) -> NDArray[np.int64]:
-    """(M, 2) pairs of the two sets of images whose pooled images are near."""
+    """Return the (row, column) pairs of image indices whose downsampled images are within `rms_levels`."""
     left, right = pooled[rows], pooled[columns]
     squares, others = (left**2).sum(axis=1), (right**2).sum(axis=1)
     # one product gives |a|² - 2ab + |b|² for all pairs

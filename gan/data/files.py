@@ -1,6 +1,6 @@
-"""The files of a data set: those of a folder or a zip archive, archives inside included.
+"""List the files of a data set in a folder or zip archive, including those in nested archives.
 
-Owns their order, their names and the limits on them. It reads a file when it is asked to and looks into none.
+The order and names of the files determine a data set's digest, so they must never change.
 """
 
 from __future__ import annotations
@@ -32,30 +32,30 @@ from ..errors import DatasetError
 from .census import LINKED, SPECIAL, SYSTEM, Census
 
 MAX_FILES: Final = 2**21
-"""Files of a folder or an archive."""
+"""Most files in a data set's folder or archive."""
 
 MAX_ENTRY_BYTES: Final = 128 * 2**20
-"""Of a picture."""
+"""Largest image file that is read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class File:
-    """A file of a data set; it can be read as long as the listing that gave it has not gone on."""
+    """A file of a data set. It can be read only until the iterator that yielded it advances."""
 
     name: str
-    """Path in the data set as the standard library lists it. Digest and order stand on it."""
+    """The file's path in the data set, as the standard library decodes it. The digest and the order depend on it."""
     path: str
-    """The same path as people know it."""
+    """The file's path for messages and label tables, with legacy encodings and backslashes corrected."""
     inside: str
-    """The path from the root of the data set or, in an archive, of the archive."""
+    """The file's path within its innermost archive, or within the data set if it is not in an archive."""
     size_bytes: int
     open: Callable[[], AbstractContextManager[IO[bytes]]]
 
     def read(self, max_bytes: int = MAX_ENTRY_BYTES) -> bytes:
-        """The content.
+        """Return the file's content.
 
         Raises:
-            DatasetError: it is larger than that, or cannot be read.
+            DatasetError: it is larger than `max_bytes`, or cannot be read.
         """
         if self.size_bytes > max_bytes:
             raise DatasetError(
@@ -66,10 +66,10 @@ class File:
 
 
 def list_files(root: Path, census: Census) -> Iterator[File]:
-    """The files of a folder or an archive in the order of the data set; `census` counts what systems left there.
+    """Yield the files of a folder or zip archive in a fixed order. Skipped files are counted in `census`.
 
     Raises:
-        DatasetError: neither of them, unreadable, or beyond a limit.
+        DatasetError: `root` is neither, cannot be read, or exceeds a limit.
     """
     budget = NestingBudget()
     if root.is_dir():
@@ -82,7 +82,7 @@ def list_files(root: Path, census: Census) -> Iterator[File]:
 
 
 def one_file(path: Path) -> File:
-    """A file that is a data set by itself."""
+    """Wrap a single file on disk, such as a CSV table, as a data set's `File`."""
     name = path.name
     size = path.stat().st_size
     return File(
@@ -142,7 +142,7 @@ def _refuse_folder(error: OSError) -> None:
 
 
 def _readable(name: str) -> str:
-    """A name that is no UTF-8 as the Western code page has it: what old systems and archives left on a disk."""
+    """Decode a file name that is not valid UTF-8 as Windows-1252, which old systems and archives often used."""
     try:
         name.encode()
     except UnicodeEncodeError:
@@ -196,7 +196,7 @@ def _open_outer(path: Path, what: str, budget: NestingBudget) -> Iterator[zipfil
 
 @contextmanager
 def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
-    """Open an archive, which errors call `what`."""
+    """Open a zip archive. If that fails, the `DatasetError` calls it `what`."""
     with _unpacking(what), open_zip(file, max_members=MAX_FILES) as archive:
         yield archive
 

@@ -1,6 +1,6 @@
-"""The pictures of a data set as they come in: decoded, counted once, and hashed into the digest.
+"""Decode a data set's images one by one, skip duplicates, and compute the data set's digest.
 
-Owns what makes a file a picture, which pictures are copies, and that every damaged one is named.
+Damaged images are collected, so that one error can name them all.
 """
 
 from __future__ import annotations
@@ -24,23 +24,27 @@ from .pictures import Pixels, decode_image, fit
 MAX_IMAGES: Final = 1_000_000
 PROBLEMS_SHOWN: Final = 8
 FORMER_SUFFIXES: Final = frozenset({".png", ".webp", ".jpg", ".jpeg", ".bmp"})
-"""What release 0.1.0 took for pictures."""
+"""The file suffixes that release 0.1.0 treated as images, for `Intake.former_digest`."""
 
 Progress = Callable[[int], object]
 Side = bool | None
-"""Whether a picture is for training, if the data set says. One that is on both sides stays on both, so that scores can tell."""
+"""True for a training image, False for a test image, None if unknown.
+
+An image that occurs in both splits is kept in both, so that evaluation can report the overlap.
+"""
 
 
 class Intake:
-    """Takes the pictures of one data set.
+    """Collects and decodes the images of one data set.
 
     Args:
-        resolution: side of the frames; None keeps the sizes, which must then be one and the same.
-        census: counts what is taken and left out.
-        once_anywhere: whether a picture is one wherever and in whatever file it lies. Otherwise a copy has the same
-            bytes and the same path, such as in an archive beside its unpacked folder.
-        finish: what is made of each decoded picture.
-        progress: told how many pictures were taken.
+        resolution: side of the decoded images. None keeps their size, which must be the same for all.
+        census: counts the files that are used and left out.
+        once_anywhere: if true, the same image under any path or in any format is a duplicate. If false, a
+            duplicate must have the same bytes and the same path, as in an archive next to its unpacked
+            folder.
+        finish: a conversion that is applied to each decoded image.
+        progress: called with the number of images so far.
     """
 
     def __init__(
@@ -59,39 +63,39 @@ class Intake:
         self._progress = progress
         self._frames: list[Pixels] = []
         self._problems: list[tuple[str, str]] = []
-        """Path and reason: an error would keep the file's bytes alive."""
+        """Path and message of each unusable image. Keeping the exception would keep the file's bytes in memory."""
         self._places: dict[bytes, list[tuple[str, Side]]] = defaultdict(list)
         self._originals = Originals()
         self._numbers: dict[bytes, int] = {}
-        """Of the picture in each file, by the file's hash."""
+        """Maps a file's SHA-256 to the index of the image that it contains."""
         self._digest = hashlib.sha256()
         self._former = hashlib.sha256()
         self.names: list[str] = []
         self.paths: list[str] = []
         self.file_hashes: list[bytes] = []
         self.copies: list[tuple[str, int]] = []
-        """Path of each copy and number of its picture, where a picture counts once anywhere."""
+        """The path of each duplicate and the index of its original. It is filled only with `once_anywhere`."""
 
     @property
     def digest(self) -> str:
-        """SHA-256 over the name and content of every picture, hex."""
+        """The hex SHA-256 over the name and content of every image."""
         return self._digest.hexdigest()
 
     @property
     def former_digest(self) -> str:
-        """The digest by release 0.1.0, which counted copies as pictures of their own."""
+        """The data set's digest as release 0.1.0 computed it, with duplicates included."""
         return self._former.hexdigest()
 
     @property
     def has_problems(self) -> bool:
-        """Whether a picture could not be taken; `frames` names them."""
+        """Whether any image was unusable. `frames` then raises an error that names them."""
         return bool(self._problems)
 
     def take(self, file: File, side: Side = None) -> bool:
-        """Take a picture; False for every other file.
+        """Add `file` if its suffix is that of an image. Return False for any other file.
 
         Raises:
-            DatasetError: too many pictures.
+            DatasetError: the data set has too many images.
         """
         ending = PurePosixPath(file.path).suffix.lower()
         if ending not in SUFFIXES:
@@ -137,7 +141,7 @@ class Intake:
         return (place for place, other in self._places[content] if None in {side, other} or side == other)
 
     def take_row(self, table: File, number: int, frame: Pixels, side: Side = None) -> bool:
-        """Take a picture that a row of a table holds as numbers; False for a copy of one in another table."""
+        """Add an image that is stored as numbers in a table row. Return False if another table has the same image."""
         content = hashlib.sha256(frame.tobytes()).digest()
         if any(place != table.name for place in self._seen_at(content, side)):
             self._census.leave(COPY)
@@ -170,7 +174,7 @@ class Intake:
             self._progress(len(self._frames))
 
     def frames(self, source: Path) -> Pixels:
-        """All pictures in one array.
+        """Return all decoded images as one array.
 
         Raises:
             DatasetError: there is none, or some could not be decoded; each of them is named.

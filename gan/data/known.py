@@ -1,7 +1,7 @@
-"""Whether a data set is the one that a run knows, and else in what it differs.
+"""Compare a data set with the one that a training run recorded in its `dataset.json`.
 
-Owns what is told of runs that release 0.1.0 trained: it counted copies of a picture as pictures of their own, and
-missed the names in many tables, so that a person could be trained on and held out.
+This also detects runs of release 0.1.0 whose split was faulty. That release counted duplicates as separate
+images and missed the identities in many tables, so a person could be both trained on and held out.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from .census import COPY
 from .datasets import FaceSet
 
 FILES: Final = "files"
-"""Field of `dataset.json` with the counts of a census. Runs of release 0.1.0 have none."""
+"""The key of the ingest statistics in `dataset.json`. Runs of release 0.1.0 lack it."""
 
 UNDECISIVE: Final = frozenset({FILES, "source"})
-"""Fields that may differ although the data are the same."""
+"""Keys of `dataset.json` that are ignored when checking whether two data sets are the same."""
 
 
 def find_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:
-    """What is wrong with the split of a run on this very data set, a sentence; None when nothing is."""
+    """Return a sentence if the run's training and held-out split of this data set may overlap, otherwise None."""
     digest = str(known.get("digest", ""))
     run = "this run" if FILES in known else "this run of release 0.1.0"
     copies = faces.census.left_out[COPY]
@@ -39,7 +39,7 @@ def find_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:
 
 
 def differences(known: Mapping[str, object], found: Mapping[str, object]) -> tuple[str, str]:
-    """The fields that differ, as a run knows them and as they were found; both "" for the same data."""
+    """Format the differing fields of two data set descriptions: (recorded, current). Both are "" if none differ."""
     names = [
         name
         for name in sorted(known.keys() | found.keys())

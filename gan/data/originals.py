@@ -1,7 +1,7 @@
-"""Which pictures of a data set are earlier ones in another file: converted, resized, or with other metadata.
+"""Detect images that repeat an earlier image of a data set after conversion, resizing or a change of metadata.
 
-Equal pixels are found under any name. Pixels that are merely close are sought among files of the same name, because
-comparing all pairs of a large set takes longer than decoding it.
+Identical pixels are detected under any file name. Merely similar pixels are compared only among files of the
+same name, because comparing all pairs of a large set takes longer than decoding it.
 """
 
 from __future__ import annotations
@@ -17,14 +17,17 @@ from ...media.files.file_names import same_name
 from .pictures import Pixels
 
 CONTRAST_SHARE: Final = 1 / 8
-"""Of a picture's own deviation, by which a copy may differ: some 7 grey levels of a face, and none of a plain colour."""
+"""Largest RMS difference of a duplicate, as a share of the original's standard deviation.
+
+That is about 7 grey levels for a face, and 0 for an image of one colour.
+"""
 
 NAMESAKES_MAX: Final = 4
-"""Kept for one name; where files are numbered anew for each person, thousands have it."""
+"""Most images that are remembered per file name. If numbering restarts for each person, thousands share a name."""
 
 
 class Originals:
-    """The different pictures so far, all of one size, numbered from 0."""
+    """An index of the distinct images seen so far. They all have the same size and are numbered from 0."""
 
     def __init__(self) -> None:
         self._frames: list[Pixels] = []
@@ -32,7 +35,7 @@ class Originals:
         self._by_name: dict[str, list[int]] = defaultdict(list)
 
     def place(self, path: str, frame: Pixels) -> int:
-        """The number of the picture that this is a copy of; else it gets the next one."""
+        """Return the number of the image that `frame` duplicates. If it is new, add it and return its new number."""
         pixels = hashlib.sha256(frame.tobytes()).digest()
         if pixels in self._by_pixels:
             return self._by_pixels[pixels]

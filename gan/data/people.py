@@ -1,7 +1,7 @@
-"""Who is in each picture: from tables of identities, from CelebA's list, or from a folder for each person.
+"""Determine which person each image shows: from identity tables, CelebA's list, or one folder per person.
 
-Owns which picture a row speaks of, and when folders are people. Where nothing tells, nobody is named and a remark
-says so: a guess could put photographs of one person on both sides of a split.
+If the evidence is unclear, the images stay unnamed and the user gets a warning. A wrong guess could put
+photographs of one person into both the training and the held-out set.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .tables import Columns, Row, first_line, read_table, read_text
 
 LABELS_NAME: Final = "labels.csv"
 OTHER_LABELS: Final = frozenset({"labels.tsv", "labels.txt", "labels.csv.csv", "labels.csv.txt"})
-"""The same table as spreadsheets name it, and Windows where it hides endings."""
+"""Other names that `labels.csv` gets from spreadsheets, or from Windows when it hides file suffixes."""
 
 PERSON_COLUMNS: Final = ("identity", "person", "person_id", "subject")
 CELEBA_IDENTITIES: Final = "identity_CelebA.txt"
@@ -35,17 +35,17 @@ NO_PERSON: Final = re.compile(
     r"[ _-]?\d*",
     re.IGNORECASE,
 )
-"""Names of folders that sort pictures by something else than people."""
+"""Matches folder names that are not people, such as `train`, `images` or `happy`."""
 
 NAME_ENDS: Final = " _.-"
-"""What stands between a name and the rest of what a file or folder is called."""
+"""Characters that separate a person's name from the rest of a file or folder name."""
 
 MOST_OF_A_PERSON: Final = 500
-"""Pictures of a folder on average, up to which files that are numbered anew in each folder show people."""
+"""Folders with more images than this on average are not taken for people, even if each numbers its files from 1."""
 
 
 class People:
-    """Takes the tables of a data set and then names who is in its pictures."""
+    """Collects a data set's identity tables, then assigns a person to each image."""
 
     def __init__(self, census: Census) -> None:
         self._census = census
@@ -53,7 +53,7 @@ class People:
         self._tables: list[Rows[str]] = []
 
     def take(self, file: File) -> bool:
-        """Read a file if its name says that it is about people; False for every other file."""
+        """Read `file` if its name is that of an identity table. Return False for any other file."""
         name = PurePosixPath(file.path).name
         if _CELEBA.fullmatch(name):
             lines = read_text(file, MAX_LIST_BYTES).splitlines()
@@ -91,9 +91,10 @@ class People:
         return {picture: who for picture, who in said.items() if who}
 
     def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
-        """Who is in each picture, "" where nothing tells; remarks what a person should know about it.
+        """Return the person in each image, or "" if unknown, and add warnings to the ingest statistics.
 
-        What is known of one of the `copies` (path, number of its picture) holds for the picture.
+        `copies` has the path of each duplicate and the index of its original. An unnamed original gets the
+        identity of its duplicate.
         """
         has_tables = bool(self._tables or self._celeba)
         every = [*paths, *(path for path, _ in copies)]
@@ -138,22 +139,23 @@ def _is_header(columns: Columns) -> bool:
 
 
 def _person(name: str) -> str:
-    """What is equal for two spellings of one name, so that nobody is on both sides of a split."""
+    """Normalise a person's name, so that two spellings cannot end up on different sides of a split."""
     plain = " ".join(unicodedata.normalize("NFKC", name).casefold().split())
     return re.sub(r"^(\d+)\.0+$", r"\1", plain)  # pandas writes 7.0 where a column has gaps
 
 
 def _by_names_of_files(paths: Sequence[str]) -> list[str]:
-    """The folder of each picture where files begin with the name of their folder, as in LFW; else ""."""
+    """Return each image's folder name if files there start with that name, as in the LFW data set, otherwise ""."""
     places = [(place.parent.name, place.name) for place in map(PurePosixPath, paths)]
     people = {who for who, file in places if file.startswith(tuple(who + sign for sign in NAME_ENDS))}
     return [who if who in people and not NO_PERSON.fullmatch(who) else "" for who, _ in places]
 
 
 def _by_numbering(paths: Sequence[str]) -> list[str]:
-    """The folder of each picture, if files are numbered anew in each folder; else "" for all.
+    """Return each image's folder name as its person if file numbering restarts in each folder, otherwise "" for all.
 
-    Where the folders above differ too, either may be the people (`Ann/summer`, `aligned/Ann`), so neither is.
+    If the parent folders differ too, either level may be the people (`Ann/summer`, `aligned/Ann`), so neither
+    is used.
     """
     places = [PurePosixPath(path) for path in paths]
     people = {place.parent.name for place in places}
@@ -172,5 +174,5 @@ def _by_numbering(paths: Sequence[str]) -> list[str]:
 
 
 def _may_be_person(folder: str) -> bool:
-    """False for what parts of a data set are called, such as `vggface2_train`."""
+    """Return False for a folder that is named like a part of a data set, such as `vggface2_train`."""
     return not any(map(NO_PERSON.fullmatch, re.split(f"[{NAME_ENDS}]", folder)))

@@ -1,7 +1,7 @@
-"""One picture of a data set as an array of the size that is wanted.
+"""Decode one image of a data set, crop it to its central square and resize it, within a memory limit.
 
-Owns the cut to the central square, the resizing, and the memory that decoding may take. A photograph of many
-megapixels is shrunk while it is decoded, where its format allows that, or right after.
+A very large photograph is shrunk during decoding if its format allows that, and otherwise directly
+afterwards.
 """
 
 from __future__ import annotations
@@ -35,40 +35,40 @@ Pixels = NDArray[np.uint8]
 
 RESIZER: Final = "pillow-bicubic-antialias"
 MAX_SOURCE_PIXELS: Final = 4096 * 4096
-"""Larger pictures are shrunk by a whole factor before they are cut and resized."""
+"""Images with more pixels are shrunk by an integer factor before they are cropped and resized."""
 
 MAX_DECODER_BYTES: Final = 512 * 2**20
-"""Memory that the decoding of one picture may take, beside its file."""
+"""Most memory that decoding one image may use, not counting the file itself."""
 
 PIXEL_BYTES: Final = 4
-"""What Pillow takes for a pixel."""
+"""Bytes of memory that Pillow uses per pixel."""
 
 DECODER_PIXEL_BYTES: Final = MappingProxyType({"WEBP": 17, "AVIF": 10, "HEIF": 10})
-"""The same with the decoder's own memory, measured at 100 megapixels, where that is more."""
+"""Bytes per pixel for formats whose decoder needs extra memory, measured at 100 megapixels."""
 
 COEFFICIENT_BYTES: Final = MappingProxyType({0: 6, 1: 4, 2: 3})
-"""What a progressive JPEG keeps for a pixel until the file is read to its end, by Pillow's number of its sampling."""
+"""Extra bytes per pixel that a progressive JPEG needs during decoding, by Pillow's code for its subsampling."""
 
 MOST_COEFFICIENT_BYTES: Final = 8
 
 SHRUNK_COPIES: Final = 3
-"""That lie beside the decoded picture: in colour, upright, and cut to its square."""
+"""Number of shrunk copies that are in memory next to the decoded image: converted, rotated and cropped."""
 
 LONG_SAMPLES: Final = frozenset({"I", "F"})
-"""Pillow's names for grey of 32 bits: whole numbers, and floating point."""
+"""Pillow's modes for 32-bit greyscale images: integer and floating point."""
 
 SHRINKING: Final = (1, 2, 4, 8)
 """Factors by which a JPEG can be shrunk while it is decoded."""
 
 STRIP_ROWS: Final = 16
-"""Of a shrunk picture that are made at once."""
+"""Number of output rows that are computed at a time when a large image is shrunk."""
 
 
 def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
-    """One file as (H, W, 3) uint8, upright; with a resolution its central square, resized.
+    """Decode a file to upright uint8 RGB (H, W, 3). With a resolution, crop its central square and resize it.
 
     Raises:
-        DatasetError: it is no picture, damaged, or too large for the memory that decoding may take.
+        DatasetError: the file is not an image, is damaged, or needs too much memory to decode.
     """
     try:
         with warnings.catch_warnings():
@@ -93,14 +93,14 @@ def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
 
 
 def fit(picture: Image.Image, resolution: int | None) -> Pixels:
-    """The central square of a picture, resized; without a resolution, or where it has that size, as it is."""
+    """Crop an image to its central square and resize it to `resolution`. With None, return it unchanged."""
     if resolution is not None and picture.size != (resolution, resolution):
         picture = _square(picture).resize((resolution, resolution), Image.Resampling.BICUBIC)
     return np.asarray(picture, dtype=np.uint8)
 
 
 def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Image:
-    """The picture in colour and upright, shrunk when it is large."""
+    """Return the image upright and in RGB, shrunk if it is very large."""
     if picture.mode in LONG_SAMPLES:
         raise DatasetError(
             f"{name} has samples of 32 bits, whose black and white levels are not defined",
@@ -126,7 +126,7 @@ def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Imag
 
 
 def _shrunk(picture: Image.Image, factor: int) -> Image.Image:
-    """In colour, a strip at a time: Pillow shrinks no palette and no 16 bits, and would copy all of a picture with alpha."""
+    """Shrink an image to RGB in strips. Pillow cannot shrink palette or 16-bit images, and would copy one with alpha."""
     width, height = picture.size
     small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
     for row in range(0, small.height, STRIP_ROWS):
@@ -136,7 +136,7 @@ def _shrunk(picture: Image.Image, factor: int) -> Image.Image:
 
 
 def _shrink_factor(size: tuple[int, int]) -> int:
-    """The least power of two by which both sides are divided so that the picture is of ordinary size."""
+    """Return the smallest power of two that shrinks an image of this size to at most `MAX_SOURCE_PIXELS`."""
     factor = 1
     while size[0] * size[1] > MAX_SOURCE_PIXELS * factor**2:
         factor *= 2
@@ -144,7 +144,7 @@ def _shrink_factor(size: tuple[int, int]) -> int:
 
 
 def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
-    """Refuse a picture by what its decoding would take, before a pixel is there."""
+    """Estimate the memory that decoding needs from the header, and raise `DatasetError` if it is too much."""
     pixels = picture.width * picture.height
     needed = pixels * DECODER_PIXEL_BYTES.get(picture.format or "", PIXEL_BYTES) // drafted**2
     if "progressive" in picture.info:
@@ -163,7 +163,7 @@ def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
 
 
 def _tiff_bytes(picture: TiffImageFile) -> int:
-    """What a TIFF takes beside its pixels: Pillow turns all of it, and unpacks a whole strip or tile at once."""
+    """Return the extra bytes that decoding a TIFF needs: Pillow rotates a full copy and unpacks whole strips or tiles."""
     pixels = picture.width * picture.height
     turned = pixels * PIXEL_BYTES if picture.getexif().get(ORIENTATION) in TURNS else 0
     if picture.info["compression"] == "raw":

@@ -1,6 +1,7 @@
-"""Which picture a row of a table speaks of, although people write paths in many ways.
+"""Match the rows of a label table to image files, although tables write paths in many ways.
 
-Owns the comparison of paths: another spelling, another folder, another ending. Where rows disagree, none counts.
+Spelling, leading folders and the suffix may differ. If several rows match an image and disagree, none is
+used.
 """
 
 from __future__ import annotations
@@ -16,30 +17,31 @@ from ...media.files.file_names import same_name
 Value = TypeVar("Value", bound=Hashable)
 
 FILE_COLUMNS: Final = ("file", "filename", "file_name", "file name", "path", "image", "image_id")
-"""What people call the column that names a picture."""
+"""Accepted names for the table column that contains an image's file name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rows(Generic[Value]):
-    """What one table says of files.
+    """The values that one label table assigns to files.
 
     Attributes:
-        folder: where the table lies, "" or with a final slash.
-        values: what it says, by the file as its row names it.
+        folder: the table's folder, either "" or ending in a slash.
+        values: each row's value, by the file name as the row writes it.
     """
 
     folder: str
     values: Mapping[str, Value]
 
     def paths(self) -> Iterator[tuple[str, Value]]:
-        """Every named file from the root of the data set, and what is said of it."""
+        """Yield each row's file path, relative to the data set's root, with its value."""
         return ((self.folder + file, value) for file, value in self.values.items())
 
 
 def fill_gaps(table: Rows[Value], paths: Sequence[str], found: list[Value | None]) -> None:
-    """Find what a table says of the pictures for which `found` has None, from rows that name no file exactly.
+    """Replace each None in `found` with the value of a table row that matches the image's path loosely.
 
-    A table speaks of what lies beside and below it; one that has nothing there speaks of the whole data set.
+    A table applies to its own folder and the subfolders. If it names no file there, it applies to the whole
+    data set.
     """
     present = set(paths)
     spelled = set(map(same_name, paths))
@@ -60,7 +62,7 @@ def fill_gaps(table: Rows[Value], paths: Sequence[str], found: list[Value | None
 
 
 def _only_one(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
-    """What the rows say that end as `path` does, or the other way round; None when they disagree."""
+    """Return the value of the rows whose path is a suffix of `path`, or the reverse. Return None if they disagree."""
     said = {
         value
         for row, value in rows.get(_last(path), ())

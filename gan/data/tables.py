@@ -1,7 +1,7 @@
-"""Tables as people and spreadsheets write them: any delimiter, any line ending, titles above the header.
+"""Read CSV tables as people and spreadsheets write them, detecting the encoding, delimiter and header row.
 
-Owns encoding, delimiter and header. A table is found by the columns that are wanted of it. What cannot be told for
-certain, such as a code page, is refused with the line and the remedy.
+The header is recognised by the columns that the caller needs, so title rows may precede it. An ambiguous
+encoding, such as a legacy code page, is rejected with the line number and a remedy.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from .files import File
 MAX_TABLE_BYTES: Final = 2**30
 MAX_LINE_CHARACTERS: Final = 2**20
 SAMPLE_BYTES: Final = 2**16
-"""Of a table, to find its header in."""
+"""Number of bytes at the start of a table that are searched for its header."""
 
 TITLE_ROWS: Final = 20
-"""Rows above the header, at most."""
+"""Most rows that may precede a table's header row."""
 
 SHOWN_BYTES: Final = 40
-"""Before and after what cannot be read."""
+"""Number of bytes that an error message shows on each side of an undecodable byte."""
 
 DELIMITERS: Final = (",", ";", "\t", "|")
 _MARKS: Final = (
@@ -37,10 +37,10 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-"""Byte-order marks; the longer ones come before those that they begin with."""
+"""Byte-order marks and their encodings. UTF-32 precedes UTF-16, because its mark starts with the same bytes."""
 
 _WHITE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
-"""What spreadsheets and exports leave in a text where a blank or nothing is meant."""
+"""Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
 
 Columns = frozenset[str]
 IsHeader = Callable[[Columns], bool]
@@ -51,15 +51,15 @@ class Row:
     """One line of a table.
 
     Attributes:
-        line: where it ends in the file, from 1.
-        cells: its values by the names of their columns in small letters, blanks around both removed.
+        line: number of the row's last line in the file, from 1.
+        cells: the stripped values, by lower-case column name.
     """
 
     line: int
     cells: Mapping[str, str]
 
     def value(self, names: Sequence[str]) -> str:
-        """The cell in the first of these columns that the table has, "" without one."""
+        """Return the cell in the first of these columns that exists, or "" if none does."""
         return next((self.cells[name] for name in names if name in self.cells), "")
 
 
@@ -71,7 +71,7 @@ class _Form:
 
 
 def read_table(file: File, is_header: IsHeader) -> Iterator[Row] | None:
-    """The rows below the first line that `is_header` accepts; None when there is no such line.
+    """Return the rows below the first line that `is_header` accepts, or None if there is no such line.
 
     Raises:
         DatasetError: the table is too large, or its text cannot be read for certain.
@@ -87,7 +87,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[Row] | None:
 
 
 def read_text(file: File, max_bytes: int) -> str:
-    """The text of a list that is no table.
+    """Read a text file of at most `max_bytes`, detecting its encoding.
 
     Raises:
         DatasetError: it is larger than that, or its text cannot be read for certain.
@@ -101,7 +101,7 @@ def read_text(file: File, max_bytes: int) -> str:
 
 
 def first_line(file: File) -> str:
-    """What a table begins with, for a person who is told that it is another one."""
+    """Return a file's first line, for the error message when a table lacks the expected columns."""
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
     lines = sample.decode(_encoding(sample), "replace").split("\n", 1)
@@ -109,7 +109,7 @@ def first_line(file: File) -> str:
 
 
 def _encoding(sample: bytes) -> str:
-    """The encoding that a mark tells, or the zeros of UTF-16 without one; else UTF-8."""
+    """Detect an encoding from a byte-order mark or from the zero bytes of UTF-16. The default is UTF-8."""
     for mark, encoding in _MARKS:
         if sample.startswith(mark):
             return encoding
@@ -138,7 +138,7 @@ def _column(name: str) -> str:
 
 
 def _plain(cell: str) -> str:
-    """A cell as it is meant: other white space is a blank, none is around it, and letters are composed."""
+    """Normalise a cell: replace special whitespace with spaces, strip it, and apply Unicode NFC."""
     return unicodedata.normalize("NFC", _WHITE.sub(" ", cell).strip())
 
 
@@ -174,10 +174,10 @@ def _rows(file: File, form: _Form) -> Iterator[Row]:
 
 
 def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
-    """Name the first line that is no text of this encoding; which code page it is in, its bytes cannot tell."""
+    """Return an error that shows the first line that is invalid in `encoding`. The real code page cannot be detected."""
     number, start, line = 1, 0, b""
     with file.open() as opened:
-        for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - it is told
+        for number, raw in enumerate(_lines(file, opened, "latin-1"), 1):  # noqa: B007 - used after the loop
             line = raw.encode("latin-1")
             try:
                 line.decode(encoding)

@@ -1,5 +1,5 @@
-"""Seven-class facial expression classifier: data, network, training, evaluation and what it may say.
+"""A classifier for seven facial expressions, with its data loading, training and evaluation.
 
-Extra: producer. Owns everything between a labelled set of faces and a table of probabilities. Refuses to
-score faces that nobody labelled: those get a distribution, never an accuracy.
+It needs the `producer` extra. Accuracy is computed only for labelled faces. For unlabelled faces, such as
+generated ones, only the distribution of the predictions is reported.
 """

@@ -1,6 +1,6 @@
-"""Predictions beside a produced batch: made from its images, bound to them by their hashes, checked on reading.
+"""Store predicted expressions in a batch folder, and check on reading that they belong to its images.
 
-Off chain: nothing here is signed, anchored or submitted.
+The predictions stay off the chain: they are neither signed nor submitted.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> Ex
 
 
 def read_annotation(folder: Path) -> ExpressionTable:
-    """Read the predictions of a batch folder, which must speak of exactly the images of its manifest."""
+    """Read a batch folder's predictions, and check that they cover exactly the images of its manifest."""
     return read_table(folder / EXPRESSIONS_FILE, file_hashes=batch_file_hashes(folder))
 
 
 def check_whole(folder: Path, faces: LabelledFaces) -> None:
-    """Refuse images that are not those of the folder's manifest, in its order."""
+    """Raise `DatasetError` unless `faces` are the images of the folder's manifest, in the same order."""
     expected = batch_file_hashes(folder)
     if faces.file_hashes != expected:
         raise DatasetError(

@@ -1,6 +1,6 @@
-"""What happens to grey images between the array in memory and the network, in training and in use.
+"""Standardise, crop and augment greyscale images for the expression classifier.
 
-Every draw comes from a generator that is handed in, so a step can be repeated.
+All randomness comes from a generator that the caller passes, so that a training step can be repeated.
 """
 
 from __future__ import annotations
@@ -14,29 +14,29 @@ from torch.nn import functional
 from .config import ExpressionConfig
 
 MIN_DEVIATION = 8.0
-"""Grey levels: a flatter image is not stretched further."""
+"""Smallest standard deviation, in grey levels, by which an image is divided, so that flat images stay flat."""
 
 
 def standardize(images: Tensor) -> Tensor:
-    """(N, 1, H, W) grey levels to mean 0 and deviation 1 for each image."""
+    """Normalise each greyscale image of (N, 1, H, W) to mean 0 and standard deviation 1."""
     deviation, mean = torch.std_mean(images, dim=(1, 2, 3), keepdim=True, correction=0)
     return (images - mean) / deviation.clamp_min(MIN_DEVIATION)
 
 
 def centre_crop(images: Tensor, side: int) -> Tensor:
-    """The central `side` x `side` of (N, C, H, W)."""
+    """Return the central square of `side` pixels of images (N, C, H, W)."""
     top, left = (images.shape[2] - side) // 2, (images.shape[3] - side) // 2
     return images[:, :, top : top + side, left : left + side]
 
 
 def augment(images: Tensor, config: ExpressionConfig, draw: torch.Generator, *, side: int) -> Tensor:
-    """Flip, turn, scale and move (N, 1, H, W), sample the views, erase rectangles of some.
+    """Randomly flip, rotate, scale and shift images (N, 1, H, W), and erase a rectangle from some of them.
 
     Args:
-        images: standardised, of the configured resolution.
-        config: how much of each.
-        draw: on the CPU; where all randomness comes from.
-        side: of the views, pixels; they show as much of the face as the classifier's crop does.
+        images: standardised images of the configured resolution.
+        config: sets the strength of each augmentation.
+        draw: the CPU generator that provides all randomness.
+        side: the output's side in pixels. It shows the same part of the face as the classifier's crop.
     """
     count = len(images)
     moved = _warp(images, config, torch.rand(5, count, generator=draw), side)
@@ -64,7 +64,7 @@ def _warp(images: Tensor, config: ExpressionConfig, noise: Tensor, view: int) ->
 
 
 def _keep_mask(side: int, config: ExpressionConfig, noise: Tensor) -> Tensor:
-    """(N, 1, side, side): 0 inside each image's rectangle, 1 elsewhere."""
+    """Return a random-erasing mask (N, 1, side, side) that is 0 inside each image's rectangle and 1 elsewhere."""
     sizes = (
         noise[1:3] * (config.erase_pixels * side / config.classifier.crop) * (noise[0] < config.erase_share)
     )

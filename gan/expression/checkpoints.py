@@ -1,6 +1,7 @@
-"""A classifier as one safetensors file that describes itself: configuration, training and selection inside.
+"""Save and load an expression classifier as one safetensors file that includes its configuration.
 
-Weights are rounded (`rounding`). What is measured is what was read back, so a number belongs to the file.
+Weights are stored with reduced precision (`rounding`). Scores are measured after reading the file back, so
+they apply to the stored weights.
 """
 
 from __future__ import annotations
@@ -28,21 +29,22 @@ MAX_FILE_BYTES: Final = 256 * 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadedClassifier:
-    """A classifier ready to use, with what its file says about it."""
+    """An expression classifier that is ready for inference, with its file's metadata."""
 
     module: ExpressionClassifier
     config: ExpressionConfig
     images_seen: int
     training_digest: str
-    """SHA-256 over the data set that it was trained on, hex."""
+    """The hex digest of the data set on which the classifier was trained."""
     digest: bytes
     """SHA-256 of the file, 32 bytes: names the exact weights."""
     path: Path
 
     def require_data(self, digest: str, *, of: str) -> None:
-        """Raise `ConfigError` unless it was trained on these data.
+        """Raise `ConfigError` unless the classifier was trained on the data set with this digest.
 
-        A file names one data set, and `evaluate` tells by it whether its images chose the checkpoint.
+        A file records only one data set, and `evaluate` uses it to detect images that selected the
+        checkpoint.
         """
         if self.training_digest != digest:
             raise ConfigError(
@@ -59,7 +61,7 @@ def save_classifier(
     training_digest: str,
     small: bool = False,
 ) -> None:
-    """Write a classifier and its configuration as safetensors; `small`: in half the bytes."""
+    """Write a classifier and its configuration as safetensors. With `small`, weights take 8 bits instead of 16."""
     about = {
         "format": FORMAT,
         "classes": list(CLASSES),
@@ -73,7 +75,7 @@ def save_classifier(
 
 
 def load_classifier(path: Path | None) -> LoadedClassifier:
-    """Read a classifier file or the one of a run folder, in float32 on the CPU; None is the embedded one.
+    """Load a classifier from a file or run folder, in float32 on the CPU. None loads the embedded one.
 
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.

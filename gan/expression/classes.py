@@ -1,10 +1,10 @@
-"""The seven classes of FER2013 and their order, which is the order of every table and tensor here."""
+"""The seven expression classes of the FER2013 data set, in the order that every table and tensor uses."""
 
 from __future__ import annotations
 
 from typing import Final
 
 CLASSES: Final = ("angry", "disgust", "fear", "happy", "sad", "surprise", "neutral")
-"""Names by class number, as FER2013 counts them."""
+"""The class names, indexed by FER2013's class number."""
 
 CLASS_NUMBERS: Final = {name: number for number, name in enumerate(CLASSES)}

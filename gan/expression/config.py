@@ -1,7 +1,4 @@
-"""Frozen configuration of an expression classifier and of its training, and the JSON form of both.
-
-Owns the fields, their ranges and the recipes. Every field decides the weights.
-"""
+"""The configuration of an expression classifier and its training, with presets and JSON conversion."""
 
 from __future__ import annotations
 
@@ -22,16 +19,16 @@ RESNET_WIDTHS: Final = (64, 128, 256, 512)
 
 
 class Trunk(StrEnum):
-    """What computes the features that the head starts from."""
+    """The classifier's backbone network, which computes the features for its head."""
 
     PLAIN = "plain"
-    """One residual block for each width; begins with random weights."""
+    """A backbone with one residual block for each width, trained from random weights."""
     RESNET18 = "resnet18"
-    """One stage of ResNet-18 for each width; begins with what it learned from ImageNet."""
+    """A backbone with one ResNet-18 stage for each width, pretrained on ImageNet."""
 
 
 class Optimizer(StrEnum):
-    """How gradients become steps."""
+    """The optimiser that trains the classifier."""
 
     SGD = "sgd"
     ADAMW = "adamw"
@@ -46,14 +43,14 @@ class ClassifierConfig:
     """
 
     resolution: int
-    """Side of the prepared grey images, pixels."""
+    """Side of the preprocessed greyscale images, in pixels."""
     crop: int
-    """Side of the part of them that the network sees, pixels."""
+    """Side of the central crop that the network sees, in pixels."""
     stem: int
     widths: tuple[int, ...]
     """Channels of the residual blocks; every block but the first halves the side."""
     features: int
-    """Channels that the head starts from (the paper: 512)."""
+    """Number of channels that the classifier's head receives (512 in the paper)."""
     module: int
     """Channels of the head's convolution module."""
     hidden: int
@@ -61,7 +58,7 @@ class ClassifierConfig:
     dropout: float
     trunk: Trunk = Trunk.PLAIN
     enlarged: int = 0
-    """Side to which the crop is enlarged for the network, pixels; 0: it stays as it is."""
+    """Side in pixels to which the crop is upscaled for the network, or 0 for no upscaling."""
 
     def __post_init__(self) -> None:
         if not self.crop <= self.view <= MAX_ENLARGED:
@@ -106,34 +103,34 @@ class ClassifierConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExpressionConfig:
-    """Everything that decides the weights, and nothing else."""
+    """All settings that determine an expression classifier's trained weights."""
 
     preset: str
     classifier: ClassifierConfig
     batch: int
     total_images: int
-    """Images shown until the run is over (with repetition)."""
+    """Total number of images shown in training, counting repetitions."""
     warmup_images: int
-    """Images over which the learning rate rises to its value."""
+    """Number of images over which the learning rate rises to its full value."""
     decay_share: float
-    """Last share of the run, over which the learning rate falls to 0 linearly."""
+    """The final share of the run, during which the learning rate falls linearly to 0."""
     learning_rate: float
     momentum: float
-    """Of SGD; β₁ of AdamW."""
+    """The momentum of SGD, or β₁ of AdamW."""
     weight_decay: float
     label_smoothing: float
     rotation_degrees: float
-    """Greatest turn of the augmentation, either way."""
+    """Largest rotation in data augmentation, in either direction."""
     zoom: float
-    """Greatest relative change of scale."""
+    """Largest relative change of scale in data augmentation."""
     shift_pixels: float
-    """Greatest move along each axis."""
+    """Largest shift along each axis in data augmentation."""
     erase_share: float
-    """Share of images that lose a rectangle."""
+    """Share of training images from which a random rectangle is erased."""
     erase_pixels: int
-    """Greatest side of that rectangle."""
+    """Largest side of the rectangle that data augmentation erases."""
     small_crop: int
-    """Side of what the network sees until the learning rate falls (cheaper); the classifier's view from then on."""
+    """Side of the smaller, cheaper input that is used until the learning rate starts to fall."""
     ema_half_life_images: int
     """Half-life of the averaged weights; 0 switches the average off."""
     bf16: bool
@@ -160,20 +157,20 @@ class ExpressionConfig:
 
     @property
     def steps(self) -> int:
-        """Optimiser steps of the whole run."""
+        """The number of optimiser steps in the whole run."""
         return self.total_images // self.batch
 
     @property
     def decay_start_images(self) -> int:
-        """Images after which the learning rate falls; until here neither this share nor the run's length changes anything."""
+        """Number of images after which the learning rate falls. Before that, the run's length has no effect."""
         return round(self.total_images * (1.0 - self.decay_share))
 
     def side_at(self, images_seen: int) -> int:
-        """Side of the training views after so many images."""
+        """Return the side of the network's input after `images_seen` training images."""
         return self.small_crop if images_seen < self.decay_start_images else self.classifier.view
 
     def rate_at(self, images_seen: int) -> float:
-        """Learning rate after so many images: rise, constant, fall to 0."""
+        """Return the learning rate after `images_seen` images: linear warm-up, constant, then linear decay to 0."""
         rise = min(1.0, (images_seen + self.batch) / max(1, self.warmup_images))
         left = (self.total_images - images_seen) / max(1, self.total_images - self.decay_start_images)
         return self.learning_rate * min(rise, max(0.0, min(1.0, left)))
@@ -209,7 +206,7 @@ FER_COMPACT: Final = ExpressionConfig(
     bf16=True,
     seed=0,
 )
-"""Made for minutes of one CPU core; docs/expression.md has the figures."""
+"""A preset that trains in minutes on one CPU core. docs/expression.md has its results."""
 
 FER_WIDE: Final = dataclasses.replace(
     FER_COMPACT,
@@ -217,7 +214,7 @@ FER_WIDE: Final = dataclasses.replace(
     classifier=dataclasses.replace(FER_COMPACT.classifier, widths=(64, 128, 256), dropout=0.3),
     total_images=2_250_000,
 )
-"""For two hours of one CPU core."""
+"""A preset that trains in two hours on one CPU core."""
 
 FER_RESNET: Final = dataclasses.replace(
     FER_WIDE,
@@ -233,7 +230,7 @@ FER_RESNET: Final = dataclasses.replace(
     small_crop=64,
     ema_half_life_images=8_000,
 )
-"""Begins with what ResNet-18 knows, so it needs fewer images than `fer-wide` and errs on other faces."""
+"""A preset with a pretrained ResNet-18. It needs fewer images than `fer-wide` and makes different mistakes."""
 
 FER_RESNET_64: Final = dataclasses.replace(
     FER_RESNET,
@@ -242,7 +239,7 @@ FER_RESNET_64: Final = dataclasses.replace(
     total_images=448_000,
     decay_share=0.9,
 )
-"""Sees smaller faces, in half the time."""
+"""Like `fer-resnet`, but with 64-pixel input, which halves the time."""
 
 TINY: Final = dataclasses.replace(
     FER_COMPACT,
@@ -266,7 +263,7 @@ TINY: Final = dataclasses.replace(
     ema_half_life_images=64,
     bf16=False,
 )
-"""For tests: seconds."""
+"""A preset for tests that trains in seconds."""
 
 PRESETS: Final = {
     config.preset: config for config in (FER_WIDE, FER_RESNET, FER_RESNET_64, FER_COMPACT, TINY)
@@ -274,14 +271,14 @@ PRESETS: Final = {
 
 
 def find_preset(name: str) -> ExpressionConfig:
-    """The recipe of that name, or `ConfigError` with the names there are."""
+    """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
         raise ConfigError("unknown preset", expected=", ".join(PRESETS), got=name)
     return PRESETS[name]
 
 
 def to_json(config: ExpressionConfig) -> str:
-    """Sorted one-line JSON of a configuration."""
+    """Serialise a configuration as one line of JSON with sorted keys."""
     return json.dumps(dataclasses.asdict(config), sort_keys=True)
 
 

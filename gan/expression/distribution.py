@@ -1,6 +1,6 @@
-"""What may be said of faces that nobody labelled: how the classifier's probabilities are distributed.
+"""Summarise the classifier's predictions for unlabelled faces: class shares and confidence, with 95% intervals.
 
-Shares and confidence with 95% intervals. Never an accuracy: a synthetic face has no true expression.
+No accuracy is reported, because a synthetic face has no true expression.
 """
 
 from __future__ import annotations
@@ -23,21 +23,21 @@ NOTE: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassShare:
-    """How much of a set the classifier gives to one class."""
+    """The share of a set of images that the classifier assigns to one expression."""
 
     name: str
     probability: float
-    """Mean probability over the images."""
+    """This class's mean predicted probability over all images."""
     probability_interval: Interval
     top: int
-    """Images for which the class is the most probable."""
+    """Number of images for which this class is the most probable."""
     top_share: float
     top_share_interval: Interval
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Distribution:
-    """Predictions of a set as a whole."""
+    """Summary of the predicted expressions of `n` images."""
 
     n: int
     classes: tuple[ClassShare, ...]
@@ -74,7 +74,7 @@ def distribution(probabilities: Probabilities) -> Distribution:
 
 
 def _mean(values: NDArray[np.float32]) -> tuple[float, Interval]:
-    """Mean of shares with its normal 95% interval; one value alone leaves everything open."""
+    """Return the mean of probabilities and its normal 95% interval, which is (0, 1) for a single value."""
     mean = float(values.mean(dtype=np.float64))
     if len(values) < 2:
         return mean, (0.0, 1.0)

@@ -1,6 +1,6 @@
-"""Labelled faces as one grey uint8 array: from a folder, a zip archive or one of FER2013's tables.
+"""Load the expression classifier's data set into one greyscale array, from a folder, zip archive or FER2013 table.
 
-Owns the data set of the classifier. What counts as a label is told by `labels`.
+The `labels` module interprets class names and splits.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ __all__ = [
 
 UNLABELLED: Final = -1
 SELECTION_BYTES: Final = 26
-"""First bytes of a hash, of 256, that set a training image apart for selection."""
+"""A training image moves to the validation split if its hash's first byte is below this, which is about 10%."""
 
 FER_TABLES: Final = ("fer2013.csv", "icml_face_data.csv")
 
@@ -64,13 +64,13 @@ class LabelledFaces:
 
     Attributes:
         images: (N, R, R) uint8.
-        labels: (N,) class numbers; `UNLABELLED` where nothing says.
-        usages: what the set says each image is for, or "".
+        labels: (N,) class numbers; `UNLABELLED` if unknown.
+        usages: each image's split, such as "Training", or "" if unknown.
         names: path of each image inside its source.
         file_hashes: SHA-256 of each file, 32 bytes.
         digest: SHA-256 over every name and file, hex.
         source: last component of where it came from.
-        census: what was found there, taken and left out.
+        census: counts of the files that were used and left out.
     """
 
     images: Pixels
@@ -86,7 +86,7 @@ class LabelledFaces:
         return len(self.names)
 
     def subset(self, chosen: NDArray[np.bool_]) -> LabelledFaces:
-        """The images where `chosen` (N,) is true; the digest stays that of the whole."""
+        """Return the images where `chosen` (N,) is true. The subset keeps the whole data set's digest."""
         keep = np.flatnonzero(chosen)
         return replace(
             self,
@@ -98,22 +98,22 @@ class LabelledFaces:
         )
 
     def of_usage(self, *usages: str) -> LabelledFaces:
-        """The images for one of these uses."""
+        """Return the images that belong to one of these splits."""
         return self.subset(np.array([usage in usages for usage in self.usages], dtype=np.bool_))
 
     def copies_of(self, others: LabelledFaces) -> NDArray[np.bool_]:
-        """Which images (N,) have, pixel for pixel, a copy among `others`."""
+        """Return a mask (N,) of the images whose exact pixels also occur in `others`."""
         known = {hashlib.sha256(image.tobytes()).digest() for image in others.images}
         return np.array(
             [hashlib.sha256(image.tobytes()).digest() in known for image in self.images], dtype=np.bool_
         )
 
     def class_counts(self) -> dict[str, int]:
-        """Number of images of each class, in class order."""
+        """Return the number of images of each class, in class order."""
         return {name: int((self.labels == number).sum()) for name, number in CLASS_NUMBERS.items()}
 
     def usage_counts(self) -> dict[str, int]:
-        """Number of images of each use, sorted by its name."""
+        """Return the number of images in each split, sorted by the split's name."""
         return dict(sorted(Counter(self.usages).items()))
 
 
@@ -127,11 +127,11 @@ def open_faces(
     """Decode a data set into grey images of one size, with their labels.
 
     Args:
-        path: folder, zip or table; classes and uses come from folders (`train/happy/…`), from a `labels.csv` (file,
+        path: folder, zip or table; classes and splits come from folders (`train/happy/…`), from a `labels.csv` (file,
             name or label, usage), or from FER2013's own tables.
         resolution: side of the result; other sizes are resized, see `PREPARATION`.
         need_labels: whether an image without a class is an error; otherwise labels are not looked for.
-        progress: told how many images are decoded.
+        progress: called with the number of images decoded so far.
 
     Raises:
         DatasetError: nothing there, an image or table cannot be read, a class is unknown or missing.
@@ -178,7 +178,7 @@ def _side(usage: str) -> Side:
 
 
 def _files(path: Path, census: Census) -> Iterator[File]:
-    """The files of a data set; a table may be one by itself, and FERPlus' votes bring the faces beside them."""
+    """List a data set's files. `path` may be a single table; for FERPlus's votes, FER2013's table is added."""
     if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
         return list_files(path, census)
     table = one_file(path)
@@ -191,7 +191,7 @@ def _files(path: Path, census: Census) -> Iterator[File]:
 def _take_table(
     file: File, intake: Intake, census: Census, labels: dict[int, Label], *, need_labels: bool
 ) -> bool:
-    """Take the faces that a table holds, with their labels by number; False for a file that holds none."""
+    """Add the images of a pixel table to `intake` and their labels to `labels`. Return False for any other file."""
     rows = read_faces(file)
     if rows is None:
         return False
@@ -207,7 +207,7 @@ def _take_table(
 
 
 def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> list[Label]:
-    """The label of each image: that of its row, or what FERPlus says of this row, else by path."""
+    """Return each image's label: from FERPlus's votes or its own row if it is in a pixel table, else by its path."""
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
             raise DatasetError(
@@ -222,12 +222,12 @@ def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> lis
 
 
 def _without_undecided(faces: LabelledFaces) -> LabelledFaces:
-    """The faces with a class; the others are counted."""
+    """Drop the faces that have no class, and count them as left out."""
     return _without(faces, faces.labels == UNLABELLED, UNDECIDED)
 
 
 def _without_copies_of_rows(faces: LabelledFaces, rows: Mapping[int, Label]) -> LabelledFaces:
-    """Leave out files that were written from a table beside them, as FERPlus' own script does."""
+    """Drop image files that duplicate a row of a pixel table, such as those that FERPlus's script exports."""
     if len(rows) in {0, len(faces)}:
         return faces
     pictures = [
@@ -246,9 +246,9 @@ def _without(faces: LabelledFaces, leaving: NDArray[np.bool_], kind: str) -> Lab
 
 
 def with_selection(faces: LabelledFaces) -> LabelledFaces:
-    """Set a tenth of the training images apart for selection if the data set names none for it, as Kaggle's folders.
+    """Move a tenth of the training images to the validation split if the data set has none, as on Kaggle.
 
-    Equal images stay together, since their pixels decide.
+    The choice depends on a hash of the pixels, so identical images stay together.
     """
     if SELECTION in faces.usages or TRAINING not in faces.usages:
         return faces
@@ -265,5 +265,5 @@ def with_selection(faces: LabelledFaces) -> LabelledFaces:
 
 
 def to_grey(pixels: Pixels) -> Pixels:
-    """(H, W, 3) to (H, W) by ITU-R 601 luma; grey stays what it is."""
+    """Convert RGB (H, W, 3) to greyscale (H, W) with ITU-R 601 luma. Grey pixels keep their value."""
     return np.asarray(Image.fromarray(pixels).convert("L"), dtype=np.uint8)

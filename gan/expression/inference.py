@@ -1,6 +1,6 @@
-"""Probabilities of the seven classes for grey images.
+"""Predict the probabilities of the seven expressions for greyscale images.
 
-Each network sees an image six times: near, at the middle and as a whole, each as it is and mirrored; all softmaxes are
+Each network sees an image six times: three crops of different size, each plain and mirrored. The softmaxes are
 averaged. Batches of a fixed size run side by side, each in float32 on one CPU thread, so that the same images give the same
 numbers on any number of cores.
 """
@@ -38,13 +38,13 @@ def predict(
     *,
     on_images: Callable[[int], object] = lambda _: None,
 ) -> Probabilities:
-    """Class probabilities (N, 7) of (N, R, R) uint8 images; each row sums to 1.
+    """Return the class probabilities (N, 7) of (N, R, R) uint8 images; each row sums to 1.
 
     Args:
         module: in evaluation mode.
         images: of the side that the classifier is configured for.
         device: where to compute; its bf16 setting is ignored.
-        on_images: told how many images were done since the last call.
+        on_images: called with the number of images done since the last call.
     """
     side = module.config.resolution
     if images.ndim != 3 or images.shape[1:] != (side, side):
@@ -74,9 +74,10 @@ def _ask(network: ExpressionClassifier, images: Tensor) -> Tensor:
 
 
 def views(images: Tensor, config: ClassifierConfig) -> list[Tensor]:
-    """What the classifier is shown of (N, 1, R, R): as much as its crop, as much less and as much more, mirrored too.
+    """Return the test-time augmentations of images (N, 1, R, R): three central crops, each plain and mirrored.
 
-    Training's scales cover all three; each is brought to the side of the network's input.
+    The crops are smaller than, equal to and larger than the configured one, all within the scales seen in
+    training. Each is resized to the network's input.
     """
     crop, margin = config.crop, config.resolution - config.crop
     shown = []

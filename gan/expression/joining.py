@@ -1,4 +1,4 @@
-"""Several classifiers as one, whose answer is the mean of theirs.
+"""Combine several expression classifiers into an ensemble that averages their probabilities.
 
 Networks of different kinds err on different faces, so the mean is right more often than each of them.
 """
@@ -15,7 +15,7 @@ from .checkpoints import LoadedClassifier, load_classifier, save_classifier
 def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -> LoadedClassifier:
     """Write the networks of these classifiers into one file, and read it back.
 
-    The file keeps the recipe of the first and counts the images that all of them saw. `small`: 8 bits a weight.
+    The file keeps the first one's configuration and counts the images that all of them saw. `small`: 8 bits a weight.
 
     Raises:
         CheckpointError: one cannot be read.

@@ -1,7 +1,7 @@
-"""What is said of a face: its class and its use, in the words of the data sets that people have.
+"""Read each face's expression class and split (its "usage") from tables and folder names.
 
-Owns these words, the tables `labels.csv` and FERPlus's `fer2013new.csv`, and the names of folders. Refuses classes
-that it does not know and labels that contradict each other.
+It supports `labels.csv`, FERPlus's `fer2013new.csv` and the usual folder layouts. Unknown classes and
+contradictory labels are errors.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ ALIASES: Final = {
     "sadness": "sad",
     "surprised": "surprise",
 }
-"""Other words for the classes, as data sets in the same layout use them."""
+"""Maps other common names of the expression classes to FER2013's."""
 
 USAGES: Final = {
     **dict.fromkeys(("training", "train", "fer2013train"), TRAINING),
@@ -41,7 +41,7 @@ USAGES: Final = {
     **dict.fromkeys(("privatetest", "fer2013test"), FINAL),
     **dict.fromkeys(("test", "testing"), "Test"),
 }
-"""What an image is for, by the small letters of the words in tables and of the names of folders."""
+"""Maps the lower-case names of splits, as tables and folders write them, to the canonical names."""
 
 CLASS_COLUMNS: Final = ("name", "label", "emotion")
 USAGE_COLUMNS: Final = ("usage", "split", "set", "subset", "partition")
@@ -57,21 +57,21 @@ VOTES: Final = (
     "unknown",
     "nf",
 )
-"""Columns of FERPlus: how many people saw what; NF is no face."""
+"""The columns of FERPlus's table, which count the annotators' votes. `nf` means "not a face"."""
 
 _VOTE_COLUMNS: Final[Columns] = frozenset({"image name", *VOTES})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Label:
-    """A class number, None where people who looked at a face agreed on no class, and what the face is for."""
+    """A face's class number and split. The number is None if the annotators agreed on none of the seven classes."""
 
     number: int | None
     usage: str
 
 
 def class_number(word: str) -> int | None:
-    """Number of a class by name, other name or number, however it is written; None for no class."""
+    """Return the class number for a class name, alias or numeral in any spelling, or None if it is not a class."""
     plain = _letters(word)
     named = CLASS_NUMBERS.get(ALIASES.get(plain, plain))
     written = unicodedata.normalize("NFKC", word)
@@ -85,12 +85,12 @@ def class_number(word: str) -> int | None:
 
 
 def usage_of(word: str) -> str:
-    """What an image is for, in FER2013's words where the word is a known one."""
+    """Return the canonical name of a split, or the stripped word itself if it is unknown."""
     return _usage_as_a_whole(word) or word.strip()
 
 
 def _letters(word: str) -> str:
-    """A word without case, width, blanks and signs around or within it."""
+    """Normalise a word to lower-case letters and digits."""
     return re.sub(r"[\W_]", "", unicodedata.normalize("NFKC", word)).lower()
 
 
@@ -99,20 +99,20 @@ def _usage_as_a_whole(name: str) -> str:
 
 
 def usage_by_name(name: str) -> str:
-    """What a folder or a file is for by its name, such as `Test Set` or `fer_train.csv`; nothing for `train_test`."""
+    """Return the split in a name such as `Test Set` or `fer_train.csv`, or "" if it has none or several."""
     said = set(map(_usage_as_a_whole, re.findall(r"[^\W\d_]+", name))) - {UNKNOWN_USAGE}
     return _usage_as_a_whole(name) or (said.pop() if len(said) == 1 else UNKNOWN_USAGE)
 
 
 def usage_by_folder(path: str) -> str:
-    """What an image is for by the folders that it lies in, such as Kaggle's `train`, or else by its name."""
+    """Return an image's split from the names of its folders, such as `train`, or else from its file name."""
     *folders, name = PurePosixPath(path).parts
     known = map(usage_by_name, (*reversed(folders), name))
     return next(filter(None, known), UNKNOWN_USAGE)
 
 
 def row_label(file: File, row: Row) -> Label:
-    """The label in a row with a class and perhaps a use.
+    """Return the class, and the split if there is one, of a table row.
 
     Raises:
         DatasetError: the class is unknown, or named twice and differently.
@@ -130,21 +130,21 @@ def row_label(file: File, row: Row) -> Label:
 
 
 def read_votes(file: File) -> Iterator[Row] | None:
-    """The rows of FERPlus's table; None for every other file."""
+    """Return the rows of FERPlus's table of votes, or None for any other file."""
     return read_table(file, _VOTE_COLUMNS.issubset) if file.path.lower().endswith(".csv") else None
 
 
 class Labels:
-    """Takes the tables of a data set and then tells the label of each picture."""
+    """Collects a data set's label tables, then finds the label of each image."""
 
     def __init__(self, census: Census) -> None:
         self._census = census
         self._tables: list[Rows[Label]] = []
         self.votes: list[Label] = []
-        """Of FERPlus, in the order of FER2013's own table."""
+        """The labels from FERPlus's votes, in the row order of FER2013's table."""
 
     def take(self, file: File) -> bool:
-        """Read a file if it is a table of labels; False for every other file."""
+        """Read `file` if it is a label table. Return False for any other file."""
         name = PurePosixPath(file.path).name
         if name.lower() == LABELS_NAME:
             rows = read_table(file, _is_header)
@@ -166,10 +166,10 @@ class Labels:
         return True
 
     def find(self, paths: Sequence[str]) -> list[Label]:
-        """The label of each picture by its row, else by its folders.
+        """Return each image's label, from its table row or else from its folder names.
 
         Raises:
-            DatasetError: a picture has no known class, or two.
+            DatasetError: an image has no known class, or two.
         """
         told: dict[str, Label] = {}
         for table in self._tables:
@@ -210,7 +210,7 @@ def _settle(path: str, row: Label | None) -> Label:
 
 
 def _elected(file: File, row: Row) -> Label:
-    """What most people saw in a face; no class when two are even, or when that is none of the seven."""
+    """Return the label with most FERPlus votes. Its class is None on a tie, or if it is not one of the seven."""
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}
     except ValueError as error:

@@ -33,17 +33,18 @@ class ResidualBlock(nn.Module):
         self.shortcut = nn.Sequential(pool, nn.Conv2d(channels, width, 1, bias=False), nn.BatchNorm2d(width))
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to (N, width, H/stride, W/stride), rounded up."""
+        """Map (N, C, H, W) to (N, width, H/stride, W/stride), with the sides rounded up."""
         inner = functional.relu(self.first_norm(self.first(images)), inplace=True)
         inner = self.second_norm(self.second(inner))
         return functional.relu(inner + self.shortcut(images), inplace=True)
 
 
 class ExpressionClassifier(nn.Module):
-    """Standardised grey images (N, 1, view, view) to logits (N, 7).
+    """Maps standardised greyscale images (N, 1, view, view) to the logits (N, 7) of the expressions.
 
-    The pooling is 2x2 for views of the configured side; smaller ones, as training begins with, are pooled to the
-    same size. Networks that have joined this one are stored and moved with it, and `predict` asks each of them.
+    The pooling is 2x2 for inputs of the configured side. The smaller inputs of early training are pooled to
+    the same size. `partners` holds the other members of an ensemble, which are saved with this network and
+    averaged by `predict`.
     """
 
     def __init__(self, config: ClassifierConfig) -> None:
@@ -64,11 +65,11 @@ class ExpressionClassifier(nn.Module):
 
     @property
     def members(self) -> list[ExpressionClassifier]:
-        """This network and those that have joined it."""
+        """All networks of the ensemble, starting with this one."""
         return cast("list[ExpressionClassifier]", [self, *self.partners])
 
     def join(self, other: ExpressionClassifier) -> None:
-        """Take over all members of `other`.
+        """Move all networks of `other` into this classifier's ensemble.
 
         Raises:
             ConfigError: they take images of another side, or would be too many.
@@ -86,7 +87,7 @@ class ExpressionClassifier(nn.Module):
         other.partners = nn.ModuleList()
 
     def forward(self, images: Tensor) -> Tensor:
-        """Logits of this network alone, in float32 whatever autocast chose inside."""
+        """Return the float32 logits of this network only, without the rest of its ensemble."""
         return cast("Tensor", self.head(self.module(self.trunk(images)))).float()
 
 

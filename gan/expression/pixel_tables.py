@@ -1,7 +1,4 @@
-"""Faces as rows of numbers: FER2013's own form, `fer2013.csv`, and Kaggle's `icml_face_data.csv` of the same rows.
-
-Owns the reading of such a row. Its class and use are read by `labels`.
-"""
+"""Read faces that are stored as rows of grey levels in a CSV file, as in `fer2013.csv` and `icml_face_data.csv`."""
 
 from __future__ import annotations
 
@@ -32,7 +29,7 @@ class PixelRow:
 
 
 def read_faces(file: File) -> Iterator[PixelRow] | None:
-    """The faces of a table, None when it holds none.
+    """Return the faces in a CSV file with a `pixels` column, or None for any other file.
 
     Raises:
         DatasetError: a row is no square of grey levels, or has an unknown class.
@@ -64,5 +61,5 @@ def _read(file: File, row: Row) -> PixelRow:
 
 
 def _usage_of_table(file: File) -> str:
-    """What the rows of Kaggle's `train.csv` are for, which has no column that says it."""
+    """Derive a table's split from its path, for tables such as Kaggle's `train.csv` that have no column for it."""
     return usage_by_name(PurePosixPath(file.path).name) or usage_by_folder(file.path)

@@ -1,7 +1,7 @@
-"""The file of predictions: one header line, then one JSON line per image (layout: docs/expression.md).
+"""Read and write `expressions.jsonl`: a header line, then one line of predictions per image (docs/expression.md).
 
-Off-chain metadata: a produced batch may carry it as `expressions.jsonl`. Whoever reads it compares it with the
-images that it speaks of. Needs no torch.
+A batch folder may contain this file as off-chain metadata. Readers check it against the images' hashes. This
+module does not need torch.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ HASH_DIGITS: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageExpression:
-    """What the classifier says of one image."""
+    """The predicted expression probabilities of one image."""
 
     name: str
     file_hash: bytes
-    """SHA-256 of the image file, 32 bytes: what binds the line to a record of the batch."""
+    """The image file's SHA-256, which links this prediction to a record of the batch."""
     probabilities: tuple[float, ...]
-    """In class order, rounded."""
+    """The rounded probabilities, in the order of `CLASSES`."""
 
     @property
     def expression(self) -> str:
@@ -56,7 +56,7 @@ class ExpressionTable:
     images: tuple[ImageExpression, ...]
 
     def probabilities(self) -> NDArray[np.float32]:
-        """(N, 7), as rounded in the file."""
+        """Return the probabilities of all images as an array (N, 7), rounded as in the file."""
         return np.array([image.probabilities for image in self.images], dtype=np.float32)
 
 
@@ -67,7 +67,7 @@ def make_table(
     *,
     classifier: bytes,
 ) -> ExpressionTable:
-    """Put predictions (N, 7) beside the images that they are of."""
+    """Combine probabilities (N, 7) with the names and hashes of their images."""
     return ExpressionTable(
         classifier=classifier,
         images=tuple(
@@ -82,7 +82,7 @@ def make_table(
 
 
 def write_table(path: Path, table: ExpressionTable) -> None:
-    """Write the file; the same predictions give the same bytes."""
+    """Write predictions to `path`. The same predictions always give the same bytes."""
     head = {
         "format": FORMAT,
         "classes": list(CLASSES),
@@ -99,10 +99,10 @@ def read_table(path: Path, *, file_hashes: Sequence[bytes] | None = None) -> Exp
 
     Args:
         path: the file.
-        file_hashes: of the images that it must speak of, in order; None where they are not at hand.
+        file_hashes: hashes of the images that it must describe, in order. None skips this check.
 
     Raises:
-        DatasetError: a line is damaged or out of range, or the file speaks of other images.
+        DatasetError: a line is damaged or out of range, or the file describes other images.
     """
     lines = _lines(path)
     head = next(lines, {})

@@ -1,6 +1,6 @@
-"""The first stages of ResNet-18 as a trunk for grey faces.
+"""The first stages of ResNet-18, as the expression classifier's backbone for greyscale faces.
 
-Only the start of a training needs the weights from ImageNet: a classifier's file holds all that it computes with.
+The ImageNet weights are needed only to start training. A classifier's file contains all its weights.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ NORM_EPSILON: Final = 1e-5
 
 
 class ResNetTrunk(nn.Module):
-    """Grey images (N, 1, S, S) to the features of so many stages; the first has a side of S/4, each further one half.
+    """Maps greyscale images (N, 1, S, S) to ResNet-18 features. Stage 1 has side S/4, and each later stage halves it.
 
     The stem and the first stage never learn. They find edges, in faces as in anything else, and their large maps would
     take a quarter of a step's time.
@@ -34,13 +34,13 @@ class ResNetTrunk(nn.Module):
             fixed.requires_grad_(requires_grad=False)
 
     def train(self, mode: bool = True) -> Self:  # noqa: FBT001, FBT002 - torch's signature
-        """The first stage keeps its statistics as well."""
+        """Set the training mode, but keep the frozen first stage's batch-norm statistics fixed."""
         super().train(mode)
         self.stages[0].eval()
         return self
 
     def forward(self, images: Tensor) -> Tensor:
-        """As ResNet-18 answers to an image of three equal channels."""
+        """Return the features that ResNet-18 computes for an image with three equal channels."""
         return cast("Tensor", self.stages(functional.relu(self.pool(self.stem(images)))))
 
     def take(self, weights: Mapping[str, Tensor]) -> None:

@@ -1,7 +1,7 @@
-"""The precision in which a classifier's file holds its weights.
+"""Quantise an expression classifier's weights for storage, and restore them.
 
-Kernels and matrices take 16 bits each, or 8: they are then whole multiples of a step that each output has for itself, kept
-under the name `NAME.step`. The small vectors (biases, normalisation) stay float32.
+Kernels and matrices are stored as float16 or int8. Int8 weights have one scale per output channel, stored as
+`NAME.step`. Biases and normalisation parameters stay float32.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from ..errors import CheckpointError
 
 STEP: Final = ".step"
 LEVELS: Final = 127
-"""On either side of 0."""
+"""Largest magnitude of an int8 weight."""
 
 
 def rounded(weights: Mapping[str, Tensor], *, small: bool) -> dict[str, Tensor]:
-    """What is written; `small`: in 8 bits."""
+    """Return the tensors to store: kernels and matrices as float16, or as int8 with `small`."""
     stored = dict(weights)
     for name, value in weights.items():
         if value.ndim < 2:
@@ -35,7 +35,7 @@ def rounded(weights: Mapping[str, Tensor], *, small: bool) -> dict[str, Tensor]:
 
 
 def restored(stored: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """The weights that were written, or `CheckpointError` where steps are missing."""
+    """Convert stored int8 tensors back to floats. Raise `CheckpointError` if their scales are missing."""
     weights = dict(stored)
     for name, value in stored.items():
         if value.dtype is torch.int8:

@@ -1,4 +1,4 @@
-"""A classifier's training run: its folder, its checkpoints, and the choice of the best of them.
+"""Train an expression classifier in a run folder, and select the checkpoint with the best validation accuracy.
 
 RUN/config.json, RUN/dataset.json    the resolved configuration; what it was trained and selected on
 RUN/stats.jsonl                      one row per checkpoint
@@ -44,21 +44,21 @@ DEFAULT_CHECKPOINT_IMAGES: Final = 50_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExpressionResult:
-    """What a finished (or stopped) run leaves."""
+    """The result of a finished or stopped training run of the expression classifier."""
 
     classifier: Path
     images_seen: int
     finished: bool
     best_images_seen: int
-    """Images after which the chosen checkpoint was taken."""
+    """Number of training images after which the best checkpoint was taken."""
     selection_accuracy: float
-    """Of the chosen checkpoint, on the images that chose it."""
+    """Accuracy of the chosen checkpoint on the validation images that selected it."""
     checkpoints: int
-    """Checkpoints that were compared."""
+    """Number of checkpoints that were compared."""
 
 
 class ExpressionRun:
-    """Trains into a folder, and goes on there when asked to resume.
+    """A new or resumed training run of the expression classifier, with its folder.
 
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
@@ -188,7 +188,7 @@ class ExpressionRun:
         return row
 
     def _select(self, path: Path) -> dict[str, float]:
-        """Scores of the stored file on the selection images."""
+        """Return the accuracy and macro-F1 of a saved classifier on the validation images."""
         loaded = load_classifier(path)
         predicted = predict(loaded.module, self.selection.images, self.trainer.device).argmax(1)
         confusion = confusion_matrix(self.selection.labels, predicted)
@@ -213,6 +213,6 @@ class ExpressionRun:
 
 
 def read_stats(folder: Path) -> list[dict[str, Any]]:
-    """The rows of a run's `stats.jsonl`."""
+    """Return the rows of a run's `stats.jsonl`."""
     path = folder / STATS_FILE
     return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []

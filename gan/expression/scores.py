@@ -1,7 +1,7 @@
-"""What a table of predictions is worth against labels: one confusion matrix, and everything read off it.
+"""Score predicted expressions against labels: accuracy, F1 and calibration error.
 
-Intervals: Wilson for accuracy, percentile bootstrap over images for macro-F1. Both speak of the sampling of images
-alone, not of the choice of the model.
+Accuracy has a Wilson interval and macro-F1 a percentile bootstrap interval. Both cover only the sampling of
+the images, not the choice of the model.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Interval = tuple[float, float]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassScore:
-    """One class as seen in the confusion matrix; a ratio without a denominator is 0."""
+    """Precision, recall and F1 of one class. A ratio whose denominator is zero is reported as 0."""
 
     name: str
     support: int
@@ -37,7 +37,7 @@ class ClassScore:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scores:
-    """Everything that is reported of one evaluation."""
+    """The results of evaluating the classifier on `n` labelled images."""
 
     n: int
     accuracy: float
@@ -47,7 +47,7 @@ class Scores:
     macro_f1_interval: Interval
     per_class: tuple[ClassScore, ...]
     confusion: Confusion
-    """(7, 7): rows are labels, columns are predictions."""
+    """The confusion matrix (7, 7), with true labels as rows and predictions as columns."""
     calibration_error: float
     """Expected calibration error of the top probability, 15 bins of equal width."""
 
@@ -78,20 +78,20 @@ def score(probabilities: Probabilities, labels: NDArray[np.int64], *, seed: int 
 
 
 def confusion_matrix(labels: NDArray[np.int64], predicted: NDArray[np.int64]) -> Confusion:
-    """(7, 7) counts; rows are labels."""
+    """Return the confusion matrix (7, 7), with true labels as rows and predictions as columns."""
     size = len(CLASSES)
     return np.bincount(labels * size + predicted, minlength=size * size).reshape(size, size)
 
 
 def macro_f1(confusion: Confusion) -> float:
-    """Unweighted mean F1 over the classes that have at least one label."""
+    """Return the unweighted mean F1 over the classes that have at least one label."""
     _, _, f1 = _ratios(confusion)
     present = confusion.sum(1) > 0
     return float(f1[present].mean()) if present.any() else 0.0
 
 
 def wilson(right: int, total: int, *, z: float = Z_95) -> Interval:
-    """Wilson's interval of a share, 95% by default."""
+    """Return the Wilson confidence interval of the proportion `right / total`, by default at 95%."""
     share, weight = right / total, z * z / total
     centre = (share + weight / 2.0) / (1.0 + weight)
     half = z * float(np.sqrt(share * (1.0 - share) / total + weight / (4.0 * total))) / (1.0 + weight)

@@ -1,4 +1,4 @@
-"""Faces without labels: image files, folders, zips, and produced batches, of which only the images count."""
+"""Load unlabelled faces for the classifier from image files, folders, zip archives and batch folders."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from ..stages import STAGE_FILE
 from .faces import UNKNOWN_USAGE, UNLABELLED, LabelledFaces, open_faces, to_grey
 
 PRODUCED_FILES: Final = (BATCH_FILE, MANIFEST_FILE, STAGE_FILE)
-"""What the producer leaves beside faces that it rendered."""
+"""File names that identify a folder as the output of the producer's pipeline."""
 MAX_MANIFEST_BYTES: Final = 2**28
 
 
 def open_images(
     paths: Sequence[Path], *, resolution: int, progress: Callable[[int], object] = lambda _: None
 ) -> LabelledFaces:
-    """Grey images of all `paths` in their order, prepared as the classifier wants them.
+    """Load the images of all `paths`, in order, as greyscale input for the classifier.
 
     Args:
         paths: image files, folders, zips; of a produced batch the folder `images`.
         resolution: side of the result.
-        progress: told how many images were decoded since the last call.
+        progress: called with the number of images decoded since the last call.
 
     Raises:
         DatasetError: a path is missing or holds no image, or one cannot be decoded.
@@ -55,17 +55,16 @@ def open_images(
 
 
 def is_produced(path: Path) -> bool:
-    """Whether the producer's own files lie beside the images of this folder or zip."""
+    """Return whether a folder or zip archive has one of `PRODUCED_FILES` at its top level."""
     return bool(_top_names(path))
 
 
 def is_batch(path: Path) -> bool:
-    """Whether this is a produced batch folder."""
     return (path / BATCH_FILE).is_file()
 
 
 def batch_file_hashes(folder: Path) -> tuple[bytes, ...]:
-    """File hashes of a batch folder's images, in the order of its manifest.
+    """Return the file hashes of a batch folder's images, in the order of its manifest.
 
     Raises:
         DatasetError: the manifest is missing or damaged.

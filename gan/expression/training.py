@@ -31,11 +31,11 @@ from .resnet import ResNetTrunk
 
 BETA2 = 0.99
 EMA_RAMP = 0.1
-"""Early on the half-life of the average is at most this share of the images seen."""
+"""Early in training, the weight average's half-life is at most this share of the images seen."""
 
 
 class ExpressionTrainer:
-    """The network, its optimiser, its average, and one step of training.
+    """Holds the expression classifier, its optimiser and its weight average, and runs training steps.
 
     Args:
         config: decides the weights.
@@ -70,7 +70,7 @@ class ExpressionTrainer:
         self._counted = 0
 
     def start_trunk(self, weights: Path | None) -> None:
-        """Give a trunk that begins trained its weights, before the first step; see `open_resnet_weights`."""
+        """Load the ImageNet weights before the first step if the backbone is ResNet-18. See `open_resnet_weights`."""
         trunk = self.network.trunk[0]
         if isinstance(trunk, ResNetTrunk):
             trunk.take(open_resnet_weights(weights))
@@ -100,7 +100,7 @@ class ExpressionTrainer:
         return torch.optim.SGD(groups, lr=config.learning_rate, momentum=config.momentum, nesterov=True)
 
     def _parameter_groups(self) -> list[dict[str, object]]:
-        """Weight decay for matrices and kernels alone."""
+        """Return the optimiser's parameter groups. Weight decay applies only to matrices and kernels."""
         weights = [p for p in self.network.parameters() if p.ndim > 1]
         others = [p for p in self.network.parameters() if p.ndim <= 1]
         return [
@@ -110,11 +110,11 @@ class ExpressionTrainer:
 
     @property
     def images_seen(self) -> int:
-        """Images shown so far, repetitions counted."""
+        """The number of training images shown so far, counting repetitions."""
         return self.step * self.config.batch
 
     def run_step(self) -> None:
-        """One update of the weights and of their average."""
+        """Run one update of the weights and of their average."""
         config = self.config
         for group in self._optimizer.param_groups:
             group["lr"] = config.rate_at(self.images_seen)
@@ -151,7 +151,7 @@ class ExpressionTrainer:
         return self._order[start : start + self.config.batch]
 
     def take_moments(self) -> dict[str, float]:
-        """Mean loss and accuracy on augmented training images since the last call.
+        """Return the mean loss and accuracy on augmented training images since the last call.
 
         Raises:
             TrainingDivergedError: the loss is not finite.
@@ -171,7 +171,7 @@ class ExpressionTrainer:
         return values
 
     def state(self) -> dict[str, object]:
-        """Everything a resumed run needs: tensors and plain values."""
+        """Return the training state that is needed to resume, as tensors and plain values."""
         return {
             "config": to_json(self.config),
             "step": self.step,

@@ -1,1 +1,1 @@
-"""From a checkpoint, a seed and an index to faces: pixels, files and sheets."""
+"""Render faces from a generator, a seed and an index, and write them as PNG files or contact sheets."""

@@ -1,4 +1,4 @@
-"""The generator that comes with the package, and the stage records of how it was made."""
+"""Load generators with their stage records, by default the pretrained one that ships with the package."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from ..stages import STAGE_FILE, StageRecord, make_details, read_stages, write_s
 
 ASSETS = Path(__file__).parents[1] / "assets"
 EARLIER = ASSETS / "earlier"
-"""Generators that other releases embedded, each under its hash, so that what they drew can be rendered again."""
+"""Folder with the generators of earlier releases, named by hash, so that their images can still be reproduced."""
 MAX_EMBEDDED_BYTES = 16 * 2**20
 
 
 def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[StageRecord, ...]]:
-    """A checkpoint file or run folder with the stage records beside it; None is the embedded one."""
+    """Load a generator and its stage records from a file or run folder. None loads the embedded generator."""
     path = ASSETS if checkpoint is None else checkpoint
     if path.is_dir():
         path = path / GENERATOR_FILE
@@ -29,7 +29,7 @@ def open_generator(checkpoint: Path | None) -> tuple[LoadedGenerator, tuple[Stag
 
 
 def earlier_generator(digest: bytes) -> LoadedGenerator | None:
-    """The generator with this SHA-256, if an earlier release embedded it."""
+    """Return the generator with this SHA-256, if an earlier release embedded it."""
     path = EARLIER / f"{digest.hex()}.safetensors"
     return load_generator(path) if path.is_file() else None
 

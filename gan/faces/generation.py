@@ -1,4 +1,4 @@
-"""From a checkpoint, a seed and an index to pixels and PNG bytes.
+"""Render images deterministically from a generator, a seed and an index, and encode them as PNG.
 
 Floating-point results depend on the shape of a batch, so the generator always runs on whole
 micro-batches aligned to the index: index *i* is row *i mod m* of micro-batch *i div m*, whatever
@@ -35,7 +35,7 @@ from ..model.matrix_convolutions import quicken
 DEFAULT_MICRO_BATCH = 64
 MAX_MICRO_BATCH = 4096
 GENERATION_THREADS = 1
-"""CPU kernels may split sums by thread; one thread gives one result on any number of cores."""
+"""Threads per micro-batch. With more, CPU kernels split their sums, and the pixels depend on the core count."""
 PNG_COMPRESSION = 6
 PNG_MEDIA_TYPE = "image/png"
 NAME_DIGITS = 8
@@ -45,7 +45,7 @@ MANIFEST_FORMAT = "facechain-manifest-1"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageObject:
-    """One image file as a manifest names it: by its SHA-256."""
+    """A manifest's entry for one image file."""
 
     file_hash: bytes
     size_bytes: int
@@ -54,7 +54,7 @@ class ImageObject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WrittenImages:
-    """What `write_images` wrote."""
+    """Summary of the images that `write_images` wrote."""
 
     count: int
     first: int
@@ -71,7 +71,7 @@ class Renderer:
         device: where to compute; its bf16 setting is ignored.
         micro_batch: images per generator call; part of what must be recorded.
         workers: micro-batches at a time; by default one per processor, and one on a GPU.
-        first_way: convolve on a CPU as release 0.1.0 did: a third slower, and a few images in a hundred differ by a level.
+        first_way: use the CPU convolutions of release 0.1.0. They are a third slower, and a few images in a hundred differ by a grey level.
     """
 
     def __init__(
@@ -114,7 +114,7 @@ class Renderer:
                 yield index, images[index % self.micro_batch]
 
     def render_micro_batches(self, blocks: Sequence[int]) -> Iterator[Pixels]:
-        """Micro-batches in this order, a few of them computed before they are asked for."""
+        """Yield the micro-batches with these numbers in order, rendering a few ahead in worker threads."""
         waiting: deque[Future[Pixels]] = deque()
         with ThreadPoolExecutor(self._workers, thread_name_prefix="render") as pool:
             try:
@@ -128,7 +128,7 @@ class Renderer:
                 pool.shutdown(wait=True, cancel_futures=True)
 
     def render_micro_batch(self, block: int) -> Pixels:
-        """All images (m, H, W, 3) of micro-batch number `block`."""
+        """Render all images (m, H, W, 3) of micro-batch number `block`."""
         start = block * self.micro_batch
         latents = latent_batch(self.seed, range(start, start + self.micro_batch), self._dimension)
         with torch.inference_mode(), _fixed_threads():
@@ -137,31 +137,31 @@ class Renderer:
 
 
 def quantize(images: torch.Tensor) -> Pixels:
-    """(N, 3, H, W) in [-1, 1] to (N, H, W, 3) uint8, rounding half to even."""
+    """Convert images (N, 3, H, W) in [-1, 1] to uint8 (N, H, W, 3), rounding half to even."""
     scaled = images.float().add(1.0).mul(HALF_RANGE).round().clamp(0, 255).to(torch.uint8)
     result: Pixels = scaled.permute(0, 2, 3, 1).contiguous().cpu().numpy()
     return result
 
 
 def encode_png(pixels: Pixels) -> bytes:
-    """Lossless PNG of an (H, W, 3) uint8 image; the same bytes for the same pixels."""
+    """Encode a uint8 image (H, W, 3) as PNG. The same pixels always give the same bytes."""
     buffer = io.BytesIO()
     Image.fromarray(pixels).save(buffer, format="PNG", compress_level=PNG_COMPRESSION)
     return buffer.getvalue()
 
 
 def image_name(index: int) -> str:
-    """File name of generator index `index`."""
+    """Return the file name of the image with this generator index."""
     return f"{index:0{NAME_DIGITS}d}.png"
 
 
 def describe_object(data: bytes) -> ImageObject:
-    """The manifest entry of a PNG file's bytes."""
+    """Return the manifest entry of a PNG file's bytes."""
     return ImageObject(file_hash=hashlib.sha256(data).digest(), size_bytes=len(data))
 
 
 def manifest_bytes(objects: Sequence[ImageObject]) -> bytes:
-    """The manifest, byte for byte as it is hashed (docs/batch-folder.md)."""
+    """Serialise a batch's manifest to the exact bytes that are hashed (docs/batch-folder.md)."""
     entries = [
         {"media_type": item.media_type, "name": item.file_hash.hex(), "size": item.size_bytes}
         for item in objects

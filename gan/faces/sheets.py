@@ -1,4 +1,4 @@
-"""Sheets of faces as one PNG: training samples, and faces captioned with block and hash.
+"""Draw grids of faces as PNG: training samples, and contact sheets with a caption under each face.
 
 The captioned sheet is the paper's figure 10.
 """
@@ -27,19 +27,19 @@ DEFAULT_COLUMNS = 8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredFace:
-    """A face and where it stands on the chain."""
+    """A registered face with its block height and pixel hash, for a contact sheet."""
 
     pixels: Pixels
-    """(H, W, 3) uint8."""
+    """The image as uint8 (H, W, 3)."""
     block_height: int
     pixel_hash: bytes
-    """32 bytes; the first digits are printed."""
+    """The image's 32-byte pixel hash. The caption shows its first digits."""
 
 
 def contact_sheet(
     faces: Sequence[RegisteredFace], *, columns: int = DEFAULT_COLUMNS, title: str = ""
 ) -> bytes:
-    """PNG of faces in rows, each with its block height and short hash below.
+    """Return a PNG of faces in rows, each with its block height and short hash below.
 
     Raises:
         ConfigError: no faces, or no columns.
@@ -55,7 +55,7 @@ def captioned_sheet(
     columns: int = DEFAULT_COLUMNS,
     title: str = "",
 ) -> bytes:
-    """PNG of images (H, W, 3) in rows, each with its caption of up to two lines below.
+    """Return a PNG of images (H, W, 3) in rows, each with its caption of up to two lines below.
 
     Raises:
         ConfigError: no images, or no columns.
@@ -84,7 +84,7 @@ def captioned_sheet(
 
 
 def sample_grid(images: Pixels, *, columns: int, scale: int = 2) -> bytes:
-    """PNG of (N, H, W, 3) uint8 images side by side, without captions, enlarged `scale` times."""
+    """Return a PNG of (N, H, W, 3) uint8 images side by side, without captions, enlarged `scale` times."""
     count, height, width, channels = images.shape
     rows = -(-count // columns)
     padded = np.zeros((rows * columns, height, width, channels), dtype=np.uint8)

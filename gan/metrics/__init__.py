@@ -1,1 +1,1 @@
-"""Figures about generated faces: each with its interval and everything it takes to measure it again."""
+"""Quality metrics for generated faces, each with a confidence interval and the settings needed to reproduce it."""

@@ -23,7 +23,7 @@ EVALUATION_SEED = hashlib.sha256(b"facechain/evaluation").digest()
 def assess_run(
     run: TrainingRun, *, count: int, on_images: Callable[[int], object] = lambda _: None
 ) -> dict[str, object]:
-    """Distance of `count` generated and of `count` training faces to `count` held-out faces.
+    """Measure the Fréchet distances from `count` generated and `count` training faces to `count` held-out faces.
 
     Appends an `evaluation` record to the run's `stage.json` and returns the figures.
 
@@ -66,5 +66,5 @@ def assess_run(
 
 
 def spread(images: Pixels, count: int) -> Pixels:
-    """`count` images taken at even distances, so that no folder or source dominates."""
+    """Return `count` evenly spaced images, so that no folder or source dominates the sample."""
     return images[np.linspace(0, len(images) - 1, count).round().astype(np.int64)]

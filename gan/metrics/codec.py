@@ -1,4 +1,4 @@
-"""What it costs to code an image as PNG, and to commit to it: the times that the paper's "encode" and "decode" could be."""
+"""Time PNG encoding, decoding and hashing, as the nearest equivalents of the paper's "encode" and "decode" times."""
 
 from __future__ import annotations
 
@@ -16,22 +16,21 @@ from ..faces.generation import describe_object, encode_png
 Result = TypeVar("Result")
 
 IMAGES_MAX = 1_000
-"""Images that are coded; more would not change a mean."""
+"""Most images that are timed. More would not change the mean."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CodecTimes:
-    """Means over `images`, in one thread, of processor time: other programs do not count."""
+    """Mean CPU time per image, on one thread, for PNG encoding, decoding and hashing."""
 
     images: int
     png_encode_ms: float
     png_decode_ms: float
     png_bytes: int
     commit_ms: float
-    """Pixel hash, file hash, record and the image's share of the batch's Merkle root."""
+    """Time per image for its pixel hash, file hash, record and share of the batch's Merkle root."""
 
     def to_json(self) -> dict[str, object]:
-        """Field by field."""
         return asdict(self)
 
 

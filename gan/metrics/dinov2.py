@@ -18,7 +18,7 @@ from ..errors import CheckpointError, MissingPackageError
 from ..model.imagenet import normalized
 
 REPOSITORY: Final = "facebook/dinov2-small"
-"""At huggingface.co; Apache-2.0."""
+"""The model's repository at huggingface.co. Its licence is Apache-2.0."""
 REVISION: Final = "ed25f3a31f01632728cabb09d1542f84ab7b0056"
 WEIGHTS_FILE: Final = "model.safetensors"
 SHA256: Final = {

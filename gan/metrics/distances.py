@@ -1,7 +1,7 @@
 """Distances between two sets of features, and the scores of one set.
 
 Kernel distance and Inception score are torch-fidelity's; precision, recall, density and coverage are prdc's. The Fréchet
-distance is `evaluation.frechet_distance`, held against torch-fidelity's in the tests.
+distance is `frechet.frechet_distance`, checked against torch-fidelity's in the tests.
 """
 
 from __future__ import annotations
@@ -19,39 +19,39 @@ from .frechet import frechet_distance
 from .measure import Measure, around, bootstrap_deviation, wilson
 
 FID_LEAST = 10_000
-"""Below this a Fréchet distance is biased upwards by more than differences that matter."""
+"""With fewer images than this, a Fréchet distance has an upward bias that is larger than relevant differences."""
 KID_SUBSETS = 100
 KID_SUBSET_MAX = 1_000
 KID_LEAST_APART = 2
-"""Subsets that would fit beside each other into the smaller set: with one alone all of them would be the same."""
+"""The smaller set is at least this many times the size of a KID subset. Otherwise all subsets would be the same."""
 INCEPTION_SPLITS = 10
 NEIGHBOURS = 5
-"""Of precision, recall, density and coverage, as in Naeem et al. 2020."""
+"""Number of nearest neighbours for precision, recall, density and coverage, as in Naeem et al. 2020."""
 PRDC_MAX = 10_000
-"""All pairs are compared: 800 MB at this number."""
+"""Most images per set for precision, recall, density and coverage. Comparing all pairs then takes 800 MB."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sample:
-    """Images of one kind, as figures name them."""
+    """The features of one set of images, with the name under which reports list it."""
 
     name: str
     features: Features
 
     @property
     def label(self) -> str:
-        """Name and number."""
+        """The set's name and size, such as `generated (5000)`."""
         return f"{self.name} ({len(self.features.pooled)})"
 
 
 def compare(left: Sample, right: Sample, network: FeatureNetwork, *, seed: int, rounds: int) -> list[Measure]:
-    """Fréchet and kernel distance of `left` to `right`, and precision, recall, density and coverage."""
+    """Return the Fréchet and kernel distances between two sets, and precision, recall, density and coverage."""
     common = _Common(network=network, seed=seed, left=left, right=right)
     return [_frechet(common, rounds), _kernel(common), *_manifolds(common)]
 
 
 def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Measure:
-    """Inception score of one set (Salimans et al. 2016): read it beside that of real images only.
+    """Return a set's Inception score (Salimans et al. 2016). It is meaningful only next to that of real images.
 
     Raises:
         ValueError: the network is no classifier.
@@ -159,7 +159,7 @@ def _manifolds(common: _Common) -> list[Measure]:
     from prdc import compute_prdc
 
     generated, real = (part[:PRDC_MAX] for part in common.both)
-    with redirect_stdout(io.StringIO()):  # it greets
+    with redirect_stdout(io.StringIO()):  # prdc prints the sizes of both sets
         found = compute_prdc(real_features=real, fake_features=generated, nearest_k=NEIGHBOURS)
     trials = {"precision": len(generated), "recall": len(real), "coverage": len(real)}
     measures = []

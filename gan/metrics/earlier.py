@@ -1,6 +1,6 @@
-"""Joins an evaluation with an earlier one of the same generator, as when a slow network is asked with fewer faces.
+"""Merge an evaluation with an earlier one of the same generator, for example to add a slow network with fewer faces.
 
-Each figure says its own number of images, so those of two evaluations can stand in one document.
+Each metric records its own sample size, so one document can hold the results of both.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from .judgement import Judgement
 from .measure import Measure
 
 SAME: Final = ("generator_sha256", "data_sha256", "split", "resizer", "seed")
-"""What two evaluations have to agree on."""
+"""The fields that must be equal for two evaluations to be merged."""
 
 
 def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
-    """`found` with the figures of an earlier document that `found` has not itself, before its own.
+    """Return the evaluation `found`, preceded by those metrics of `earlier` that it does not have itself.
 
     Raises:
         ReportError: the document is damaged, or of another generator, data set, split or seed.
@@ -47,7 +47,7 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
 
 
 def read_earlier(folder: Path) -> dict[str, Any]:
-    """The document that `evaluate --out` wrote into a folder.
+    """Return the document that `evaluate --out` wrote into a folder.
 
     Raises:
         ReportError: there is none, or it is damaged.

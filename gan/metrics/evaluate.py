@@ -1,4 +1,4 @@
-"""One evaluation of a generator against real faces: every figure of this package, as one document."""
+"""Evaluate a generator against real faces with every metric of this package, and write `evaluation.json`."""
 
 from __future__ import annotations
 
@@ -42,18 +42,18 @@ OnProgress = Callable[[str, int, int], None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EvaluationOptions:
-    """What decides the figures besides generator and data."""
+    """The settings of an evaluation, apart from the generator and the data set."""
 
     count: int
     seed: int = 0
     rounds: int = 5
-    """Resamples behind the interval of a Fréchet distance; below 2 there is none."""
+    """Number of bootstrap resamples for a Fréchet distance's interval. Below 2, no interval is computed."""
     holdout_share: float = 0.125
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evaluation:
-    """All figures, and what they were taken on."""
+    """All results of evaluating a generator, with the images on which they were measured."""
 
     facts: dict[str, object]
     measures: tuple[Measure, ...]
@@ -64,7 +64,7 @@ class Evaluation:
     unseen: Pixels = field(repr=False)
 
     def to_json(self) -> dict[str, object]:
-        """The document that `write_evaluation` writes."""
+        """Return the content of `evaluation.json`."""
         return {
             **self.facts,
             "measures": [measure.to_json() for measure in self.measures],
@@ -81,7 +81,7 @@ class Evaluation:
         }
 
     def value(self, name: str) -> float:
-        """The first figure of that name: of generated faces, where it is taken on real ones as well."""
+        """Return the value of the metric `name` for the generated faces."""
         return next(measure.value for measure in self.measures if measure.name == name)
 
 
@@ -94,7 +94,7 @@ def evaluate(
     device: Device,
     on_progress: OnProgress = lambda *_: None,
 ) -> Evaluation:
-    """Generate, and compare with people that training never saw; training faces get the same figures beside.
+    """Generate faces and compare them with held-out people. Training faces are compared too, as a baseline.
 
     Raises:
         DatasetError: too few faces, or the faces have another resolution than the generator.
@@ -120,7 +120,7 @@ def evaluate(
 
 
 def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
-    """Write the document and its pictures; returns the SHA-256 of the document."""
+    """Write `evaluation.json` and its charts into `folder`, and return the JSON file's SHA-256."""
     folder.mkdir(parents=True, exist_ok=True)
     document = canonical_json(evaluation.to_json())
     write_atomically(folder / REPORT_FILE, lambda path: path.write_bytes(document))
@@ -133,7 +133,7 @@ def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
 def evaluation_record(
     evaluation: Evaluation, document: bytes, before: tuple[StageRecord, ...]
 ) -> StageRecord:
-    """Stage record whose artifact is the document; the distances stand in its details."""
+    """Return an evaluation's stage record, with the hash `document` as its artifact and the distances as details."""
     model = find_label(before, StageType.TRAINING)
     distances = {
         measure.name: round(measure.value, 4)

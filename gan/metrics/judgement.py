@@ -1,4 +1,4 @@
-"""The discriminator's verdict on held-out real faces and fresh fakes: every figure from one confusion matrix.
+"""Evaluate the discriminator as a classifier of held-out real faces and newly generated ones.
 
 A discriminator that is fooled half of the time says that the generator has caught up with *it*, not that the faces are
 realistic; the figures are reported because the paper reports them.
@@ -32,26 +32,26 @@ Scores = NDArray[np.float64]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Judgement:
-    """Verdicts at `threshold`; real is the positive class."""
+    """The discriminator's confusion matrix at `threshold`, and its ROC curve. Real is the positive class."""
 
     true_real: int
     false_fake: int
-    """Real faces taken for fakes."""
+    """Number of real faces that the discriminator classified as fake."""
     false_real: int
-    """Fakes taken for real faces."""
+    """Number of generated faces that the discriminator classified as real."""
     true_fake: int
     auc: float
     auc_interval: tuple[float, float]
-    """Of 95% (Hanley and McNeil 1982), over `scored` images."""
+    """The 95% confidence interval of the AUC (Hanley and McNeil 1982)."""
     scored: tuple[int, int]
-    """Real faces and fakes behind `auc` and `roc`."""
+    """The numbers of real and generated images from which `auc` and `roc` were computed."""
     threshold: float
     threshold_method: str
     roc: tuple[tuple[float, float], ...]
     """False and true positive rates at `ROC_POINTS` thresholds."""
 
     def to_json(self) -> dict[str, object]:
-        """Matrix and what follows from it, with intervals of 95% (Wilson) for shares."""
+        """Return the confusion matrix and the metrics derived from it, with 95% Wilson intervals."""
         real, fake = self.true_real + self.false_fake, self.false_real + self.true_fake
         told_real, right = self.true_real + self.false_real, self.true_real + self.true_fake
         precision, recall = _share(self.true_real, told_real), _share(self.true_real, real)
@@ -79,7 +79,7 @@ class Judgement:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Read what `to_json` gave; KeyError, TypeError or ValueError where it is something else."""
+        """Parse the output of `to_json`. Other input raises KeyError, TypeError or ValueError."""
         matrix = value["confusion"]
         return cls(
             true_real=int(matrix["real"]["real"]),
@@ -96,7 +96,7 @@ class Judgement:
 
 
 def judge(on_real: Scores, on_fake: Scores, *, relativistic: bool = False) -> Judgement:
-    """Judge by scores (N,) of real faces and (M,) of fakes.
+    """Compute the confusion matrix and ROC curve from the discriminator's scores of real and generated faces.
 
     Score 0 is the threshold, unless the loss was `relativistic`: then every second image of each kind sets it and the
     matrix counts the others. Area and curve need no threshold and take all images.
@@ -130,7 +130,7 @@ def judge(on_real: Scores, on_fake: Scores, *, relativistic: bool = False) -> Ju
 
 
 def equal_errors(on_real: Scores, on_fake: Scores) -> float:
-    """The threshold at which as large a share of the real faces lies below it as of the fakes above it."""
+    """Return the threshold at which the error rates on real and on generated faces are equal."""
     candidates = np.unique(np.concatenate([on_real, on_fake]))
     missed = np.searchsorted(np.sort(on_real), candidates, side="right") / len(on_real)
     passed = 1 - np.searchsorted(np.sort(on_fake), candidates, side="right") / len(on_fake)
@@ -138,7 +138,7 @@ def equal_errors(on_real: Scores, on_fake: Scores) -> float:
 
 
 def _around_area(area: float, real: int, fakes: int) -> tuple[float, float]:
-    """Hanley and McNeil's interval, which knows the area and both numbers only."""
+    """Return Hanley and McNeil's 95% interval for an AUC, given the sizes of both classes."""
     above, below = area / (2 - area), 2 * area**2 / (1 + area)
     spread = (area * (1 - area) + (real - 1) * (above - area**2) + (fakes - 1) * (below - area**2)) / (
         real * fakes
@@ -149,7 +149,7 @@ def _around_area(area: float, real: int, fakes: int) -> tuple[float, float]:
 
 @torch.inference_mode()
 def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device: Device) -> Scores:
-    """Scores (N,) of (N, H, W, 3) uint8 images; positive means real."""
+    """Return the discriminator's scores (N,) of (N, H, W, 3) uint8 images; positive means real."""
     found = []
     for start in range(0, len(images), BATCH):
         batch = torch.from_numpy(np.ascontiguousarray(images[start : start + BATCH].transpose(0, 3, 1, 2)))

@@ -1,4 +1,4 @@
-"""A measured figure, and the intervals that go with it."""
+"""The result type of all metrics, and functions for confidence intervals."""
 
 from __future__ import annotations
 
@@ -12,33 +12,33 @@ from numpy.typing import NDArray
 
 CONFIDENCE = 0.95
 NORMAL_QUANTILE = 1.959963984540054
-"""Of `CONFIDENCE`, both sides."""
+"""The standard normal quantile for a two-sided interval at `CONFIDENCE`."""
 TEXTS = ("method", "left", "right", "space", "resizer", "seed", "stamp")
-"""Fields of a measure that are words."""
+"""The names of the string fields of `Measure`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measure:
-    """One figure. Two of them compare only where all but the value agree."""
+    """One metric's value and how it was measured. Two values are comparable only if they were measured the same way."""
 
     name: str
     value: float
     low: float | None = None
     high: float | None = None
-    """Interval of 95%, and how it was made: `method`."""
+    """`low` and `high` bound the 95% confidence interval, and `method` says how it was computed."""
     method: str = ""
     left: str
     right: str = ""
-    """What was compared, with the number of images: `generated (5000)`."""
+    """`left` and `right` name the compared sets of images with their sizes, such as `generated (5000)`."""
     space: str = ""
     """Feature network and the SHA-256 of its weights."""
     resizer: str = ""
     seed: str = ""
     stamp: str = ""
-    """Why the figure must not be quoted as it stands, if so."""
+    """A warning that must be quoted with the value, such as too small a sample. Empty if there is none."""
 
     def to_json(self) -> dict[str, object]:
-        """Without what is empty; six significant digits."""
+        """Return the non-empty fields, with numbers rounded to six significant digits."""
         return {
             "name": self.name,
             "value": _rounded(self.value),
@@ -48,7 +48,7 @@ class Measure:
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> Self:
-        """Read what `to_json` gave; KeyError, TypeError or ValueError where it is something else."""
+        """Parse the output of `to_json`. Other input raises KeyError, TypeError or ValueError."""
         texts = {key: str(value[key]) for key in TEXTS if key in value}
         low, high = value.get("interval") or (None, None)
         return cls(
@@ -61,7 +61,7 @@ class Measure:
 
 
 def wilson(successes: int, trials: int) -> tuple[float, float]:
-    """Interval of a share (Wilson 1927); (0, 1) when nothing was tried."""
+    """Return the 95% interval of a proportion (Wilson 1927), or (0, 1) for zero trials."""
     if trials == 0:
         return 0.0, 1.0
     share, z2 = successes / trials, NORMAL_QUANTILE**2
@@ -73,7 +73,7 @@ def wilson(successes: int, trials: int) -> tuple[float, float]:
 
 
 def around(value: float, deviation: float) -> tuple[float, float]:
-    """Normal interval of a value whose standard deviation is known."""
+    """Return the normal 95% interval around a value with a known standard deviation."""
     return value - NORMAL_QUANTILE * deviation, value + NORMAL_QUANTILE * deviation
 
 
@@ -84,7 +84,7 @@ def bootstrap_deviation(
     rounds: int,
     draw: np.random.Generator,
 ) -> float:
-    """Standard deviation of a statistic of two samples under resampling of both (Efron 1979).
+    """Estimate the standard deviation of a two-sample statistic by bootstrapping both samples (Efron 1979).
 
     Only the deviation is taken: a resample has fewer distinct images, which shifts distances upwards.
     """

@@ -1,4 +1,4 @@
-"""Statistics of the bare pixels, as the paper tabulates them, with effect sizes.
+"""Compare generated and real images by the pixel statistics that the paper reports, with effect sizes.
 
 UACI (unified average changing intensity, Wu et al. 2011) is the mean absolute difference of two images, in percent
 of the range. The paper gives it for pairs of one kind as if it spoke for privacy; beside each other the three kinds of pairs
@@ -23,7 +23,7 @@ Floats = NDArray[np.float64]
 
 
 def image_statistics(images: Pixels) -> dict[str, Floats]:
-    """Mean, deviation, skewness, kurtosis (excess) and entropy (bits) of each image's grey levels, (N,) each."""
+    """Return each image's mean, standard deviation, skewness, excess kurtosis and entropy in bits, as arrays (N,)."""
     levels = images.reshape(len(images), -1).astype(np.float64)
     mean = levels.mean(axis=1)
     centred = levels - mean[:, None]
@@ -42,7 +42,7 @@ def image_statistics(images: Pixels) -> dict[str, Floats]:
 
 
 def compare_statistics(generated: Pixels, real: Pixels) -> list[Measure]:
-    """Means over generated images of each statistic, and the effect size against real ones."""
+    """Return the mean of each pixel statistic for generated and real images, and the effect size between them."""
     ours, theirs = image_statistics(generated), image_statistics(real)
     measures = []
     for name, values in ours.items():
@@ -71,7 +71,7 @@ def compare_statistics(generated: Pixels, real: Pixels) -> list[Measure]:
 
 
 def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[Measure]:
-    """UACI of random real-real, real-fake and fake-fake pairs, and effect sizes against real-real."""
+    """Return the UACI of random real-real, real-fake and fake-fake pairs, and effect sizes against real-real."""
     draw = np.random.Generator(np.random.Philox(seed))
     kinds = {
         "real-real": (real, real),
@@ -101,7 +101,7 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[Measure
 
 
 def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
-    """Percent, of `PAIRS` pairs of different images."""
+    """Return the UACI, in percent, of `PAIRS` random pairs of different images."""
     first = draw.integers(len(left), size=PAIRS)
     if left is right:
         second = (first + draw.integers(1, len(right), size=PAIRS)) % len(right)
@@ -114,7 +114,7 @@ def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
 
 
 def _effect(name: str, ours: Floats, theirs: Floats, left: str, right: str) -> Measure:
-    """Cohen's d with its large-sample interval (Hedges and Olkin 1985)."""
+    """Return the effect size Cohen's d, with its large-sample interval (Hedges and Olkin 1985)."""
     n, m = len(ours), len(theirs)
     pooled = math.sqrt(((n - 1) * ours.var(ddof=1) + (m - 1) * theirs.var(ddof=1)) / (n + m - 2))
     value = float(ours.mean() - theirs.mean()) / max(pooled, 1e-12)

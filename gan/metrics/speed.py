@@ -1,4 +1,4 @@
-"""How fast a generator draws, per size of the call."""
+"""Measure a generator's rendering latency and throughput at several batch sizes."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ CALLS = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Speed:
-    """One micro-batch at a time, on one thread of a CPU or on a GPU."""
+    """Rendering speed at one micro-batch size, on one CPU thread or on a GPU."""
 
     batch: int
     latency_ms: float
-    """Median of `CALLS` calls after a first one."""
+    """Median time of `CALLS` calls, after one warm-up call."""
     images_per_second: float
 
 
 def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
-    """Latency and throughput at each of `SIZES`."""
+    """Measure latency and throughput at each of `SIZES`."""
     found = []
     for size in SIZES:
         renderer = Renderer(loaded, seed=bytes(32), device=device, micro_batch=size)

@@ -1,1 +1,1 @@
-"""What a generator is: configuration, presets, networks, losses and checkpoints."""
+"""The GAN's networks and losses, with their configuration, presets and checkpoint files."""

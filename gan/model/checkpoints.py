@@ -1,4 +1,4 @@
-"""Checkpoints: a generator as safetensors that describes itself, and the full training state.
+"""Save and load checkpoints: a generator as safetensors with its configuration, and the full training state.
 
 A training state holds tensors and plain values only and is loaded with `weights_only=True`.
 Every file is written beside its final name and renamed, so a killed run leaves no torn file.
@@ -24,21 +24,21 @@ from .networks import make_generator
 
 FORMAT = "facechain-generator-1"
 METADATA_KEY = "facechain"
-"""All in one entry: safetensors writes several in an order that changes from run to run."""
+"""The single metadata key of a weights file. safetensors would write several keys in a random order."""
 GENERATOR_FILE = "generator.safetensors"
 STATE_FILE = "train_state.pt"
 CHECKPOINTS = "checkpoints"
 KEPT_STATES = 2
 NAME_DIGITS = 9
 MAX_MODEL_BYTES = 2**30
-"""Of a file of weights, which is held in memory."""
+"""Largest weights file that is loaded, because it is read into memory."""
 READABLE = 0o644
-"""Generators are published; safetensors would leave them to their owner alone."""
+"""File mode for weights. Generators are published, but safetensors makes files readable by their owner only."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ModelFile:
-    """A network's weights, in float32 on the CPU, and what their file says about them."""
+    """The weights of a safetensors file, in float32 on the CPU, with the file's metadata."""
 
     about: Mapping[str, object]
     weights: Mapping[str, Tensor]
@@ -47,7 +47,7 @@ class ModelFile:
     path: Path
 
     def fill(self, module: torch.nn.Module) -> None:
-        """Put the weights into a module that only infers from now on.
+        """Load the weights into `module`, and freeze it for inference.
 
         Raises:
             CheckpointError: they are not those of such a module.
@@ -62,7 +62,7 @@ class ModelFile:
 
 
 def write_model(path: Path, weights: Mapping[str, Tensor], about: Mapping[str, object]) -> None:
-    """Write weights as safetensors with a description; its `format` is what `read_model` asks for."""
+    """Write weights as safetensors with the metadata `about`, whose `format` entry `read_model` checks."""
     tensors = {name: value.cpu().contiguous() for name, value in weights.items()}
     metadata = {METADATA_KEY: json.dumps(about, sort_keys=True)}
     write_atomically(path, lambda temporary: save_file(tensors, temporary, metadata=metadata))
@@ -70,7 +70,7 @@ def write_model(path: Path, weights: Mapping[str, Tensor], about: Mapping[str, o
 
 
 def read_model(path: Path, *, what: str, form: str) -> ModelFile:
-    """Read a file of `write_model` whose format is `form`; `what` names its content in errors.
+    """Read a file that `write_model` wrote with the format `form`. Errors call its content `what`.
 
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.
@@ -102,7 +102,7 @@ def read_model(path: Path, *, what: str, form: str) -> ModelFile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LoadedGenerator:
-    """A generator ready to use, with what its file says about it."""
+    """A generator that is ready for inference, with its file's metadata."""
 
     module: torch.nn.Module
     config: TrainingConfig
@@ -113,7 +113,7 @@ class LoadedGenerator:
 
     @property
     def missing_images(self) -> int:
-        """Images that its run was still to show it; the budget of a private run may have ended it before."""
+        """The number of scheduled training images not yet shown, for example because a privacy budget ran out."""
         return max(0, self.config.steps * self.config.batch - self.images_seen)
 
 
@@ -154,7 +154,7 @@ def load_generator(path: Path) -> LoadedGenerator:
 
 
 def checkpoint_folder(run: Path, images_seen: int) -> Path:
-    """Folder of the checkpoint taken after so many images."""
+    """Return the folder of the checkpoint that is taken after `images_seen` training images."""
     return run / CHECKPOINTS / f"{images_seen:0{NAME_DIGITS}d}"
 
 
@@ -175,16 +175,16 @@ def load_state(path: Path) -> dict[str, object]:
 
 
 def newest_state(run: Path) -> Path | None:
-    """The latest training state of a run, if there is one."""
+    """Return the path of a run's latest training state, or None if it has none."""
     found = sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))
     return found[-1] if found else None
 
 
 def state_to_resume(run: Path, *, resume: bool) -> Path | None:
-    """The training state that a run goes on from, None for a run that begins.
+    """Return the path of the training state to resume from, or None for a new run.
 
     Raises:
-        ConfigError: the folder holds a run and is to get a new one, or holds none and is to go on.
+        ConfigError: the folder has a checkpoint but `resume` is false, or the reverse.
     """
     newest = newest_state(run)
     if newest is not None and not resume:
@@ -201,13 +201,13 @@ def state_to_resume(run: Path, *, resume: bool) -> Path | None:
 
 
 def drop_old_states(run: Path) -> None:
-    """Keep the newest few training states; the (small) generators all stay."""
+    """Delete all but the newest `KEPT_STATES` training states. The generator files, which are small, all stay."""
     for old in sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))[:-KEPT_STATES]:
         old.unlink()
 
 
 def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:
-    """A named state dictionary inside a training state."""
+    """Return the `state_dict` that a training state stores under `name`."""
     found = state.get(name)
     if not isinstance(found, dict):
         raise CheckpointError("training state lacks a part", expected=name, got=str(sorted(state)))

@@ -1,7 +1,4 @@
-"""Typed, frozen configuration of a training run, and its JSON form.
-
-Owns the fields and their ranges; the named sets of values live in `presets`.
-"""
+"""The configuration of a GAN training run, with its validation and JSON conversion. Named ones are in `presets`."""
 
 from __future__ import annotations
 
@@ -31,16 +28,16 @@ MAX_START_PARTS = 15
 MIN_MATCHING_SIDE = 32
 MAX_MATCHING_SIDE = 512
 PRIVACY_RANGES = (("epsilon", 0.0, 100.0), ("delta", 0.0, 1e-3), ("clip", 0.0, 1_000.0))
-"""Fields of `PrivacyConfig` with what they must exceed and may reach."""
+"""Fields of `PrivacyConfig`, each with its exclusive minimum and inclusive maximum."""
 
 
 class Family(StrEnum):
-    """Kind of network."""
+    """The architecture of a generator or discriminator."""
 
     DCGAN = "dcgan"
     RESIDUAL = "residual"
     PERCEPTUAL = "perceptual"
-    """A discriminator that looks through a trained network; see `perceptual`."""
+    """A discriminator that works on the features of a pretrained network. See `perceptual`."""
 
 
 class Norm(StrEnum):
@@ -66,7 +63,7 @@ class LossKind(StrEnum):
 
 
 class PrivacyUnit(StrEnum):
-    """What one record is to a differentially private training; none: the training is not private."""
+    """The unit that differential privacy protects: one image or one person. `NONE` means no differential privacy."""
 
     NONE = "none"
     IMAGE = "image"
@@ -75,20 +72,20 @@ class PrivacyUnit(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GeneratorConfig:
-    """Shape of the generator: FC to 4x4, then up to the resolution by doublings."""
+    """The generator's architecture: a linear layer to 4x4, then stages that double the side up to the resolution."""
 
     resolution: int
     """Side of the square output, pixels; 4 times a power of two."""
     latent_dimension: int
     widths: tuple[int, ...]
-    """Channels at 4x4, 8x8, …: up to half the resolution (DCGAN, whose last doubling goes to RGB) or up to all of it."""
+    """Channels at 4x4, 8x8 and so on. A DCGAN has none for the full resolution, since its last layer outputs RGB."""
     attention: tuple[int, ...]
     """Resolutions that are followed by a self-attention layer."""
     norm: Norm
     init: Init
     family: Family = Family.DCGAN
     depth: int = 1
-    """Residual blocks at each resolution; nothing to a DCGAN."""
+    """Number of residual blocks at each resolution. A DCGAN ignores it."""
 
     def __post_init__(self) -> None:
         if self.family is Family.PERCEPTUAL:
@@ -105,16 +102,20 @@ class GeneratorConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DiscriminatorConfig:
-    """Shape of the discriminator: by halvings down to 4x4, then FC to one score."""
+    """The discriminator's architecture: stages that halve the side down to 4x4, then a linear layer to one score."""
 
     resolution: int
     widths: tuple[int, ...]
-    """Channels from half the resolution (or all of it, residual) down to 4x4; perceptual: of the head that sees pixels."""
+    """Channels at each resolution, down to 4x4.
+
+    They start at half the resolution, or at the full one in the residual family. In the perceptual family
+    they apply to the head that sees pixels.
+    """
     leak: float
     init: Init
     family: Family = Family.DCGAN
     depth: int = 1
-    """Residual blocks at each resolution; nothing to a DCGAN."""
+    """Number of residual blocks at each resolution. A DCGAN ignores it."""
     attention: tuple[int, ...] = ()
     """Resolutions that are followed by a self-attention layer; residual family only."""
 
@@ -129,7 +130,7 @@ class DiscriminatorConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LossConfig:
-    """Objective and penalties."""
+    """The GAN's loss function and gradient penalties."""
 
     kind: LossKind
     real_label_low: float = 0.9
@@ -137,12 +138,12 @@ class LossConfig:
     fake_label_high: float = 0.1
     """Smoothed labels of the paper: fake ~ U(0, fake_label_high)."""
     penalty_start: float = 0.0
-    """Weight of R1 + R2 at the first image; 0 together with penalty_end switches them off."""
+    """Initial weight of the R1 and R2 gradient penalties. They are off if this and `penalty_end` are 0."""
     penalty_end: float = 0.0
     penalty_interval: int = 1
-    """The penalties are taken every so many steps, and weighted by as much (lazy)."""
+    """Lazy regularisation: the penalties are computed every this many steps, and multiplied by this number."""
     single_pass: bool = False
-    """Both networks learn from the same pass of the discriminator, a fifth less work; relativistic loss only."""
+    """Update both networks from one discriminator pass, which saves a fifth of the work. Needs the relativistic loss."""
 
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:
@@ -150,22 +151,22 @@ class LossConfig:
 
     @property
     def penalised(self) -> bool:
-        """Whether R1 + R2 are taken at all."""
+        """Whether the R1 and R2 gradient penalties are enabled."""
         return self.penalty_start > 0 or self.penalty_end > 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OptimizerConfig:
-    """Adam for both networks."""
+    """The Adam settings for the generator and the discriminator."""
 
     learning_rate: float
     learning_rate_end: float
     beta1: float
     beta2: float
     beta2_end: float = 0.0
-    """The second moment's decay moves from beta2 to this by the end of the schedule; 0: it stays."""
+    """Adam's β₂ at the end of the schedule. With 0, it stays at `beta2`."""
     generator_share: float = 1.0
-    """The generator learns at this share of the learning rate, the discriminator at the whole of it."""
+    """The generator's learning rate as a share of the discriminator's."""
 
     def __post_init__(self) -> None:
         for name in ("beta1", "beta2", "beta2_end"):
@@ -190,14 +191,14 @@ class PrivacyConfig:
 
     unit: PrivacyUnit = PrivacyUnit.NONE
     epsilon: float = 0.0
-    """Budget: training stops before it is exceeded."""
+    """The privacy budget ε. Training stops before it is exceeded."""
     delta: float = 1e-5
     clip: float = 1.0
     """Largest Euclidean norm of one record's gradient. Adaptation has a fixed bound instead."""
     noise_multiplier: float = 0.0
-    """Standard deviation of the noise in units of `clip`; 0: the least with which the whole run is within the budget."""
+    """Standard deviation of the noise, in units of `clip`. With 0, the smallest that meets the budget is used."""
     fake_steps: int = 0
-    """Further steps of the discriminator on fresh generated images alone, per step; they see no data."""
+    """Extra discriminator updates per step on generated images only. They cost no privacy."""
 
     def __post_init__(self) -> None:
         if not self.active:
@@ -223,7 +224,7 @@ class PrivacyConfig:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingConfig:
-    """Everything that decides the weights, and nothing else."""
+    """All settings that determine a GAN's trained weights."""
 
     preset: str
     generator: GeneratorConfig
@@ -232,31 +233,35 @@ class TrainingConfig:
     optimizer: OptimizerConfig
     batch: int
     total_images: int
-    """Images shown to the discriminator when the run is over."""
+    """Total number of real images shown in training, counting repetitions."""
     flip: bool
     ema_half_life_images: int
     """Half-life of the averaged generator; 0 switches the average off."""
     ema_ramp: float
-    """Early half-life is at most this share of the images seen."""
+    """Early in training, the weight average's half-life is at most this share of the images seen."""
     bf16: bool
     seed: int
     schedule_images: int = 0
-    """Learning rate, penalty and β₂ reach their ends after so many images; 0: at the end of the run."""
+    """Number of images after which learning rate, penalty and β₂ reach their final values. 0 means the whole run."""
     privacy: PrivacyConfig = PrivacyConfig()
     start_sha256: str = ""
     """Hash of the generator file whose weights the run begins with; empty: random weights."""
     start_parts: str = ""
-    """Hashes of several such files, with blanks between them, if the run begins with their mean; `start_sha256` is the hash
-    of these hashes."""
+    """Space-separated hashes of several generator files, if the run starts from the mean of their weights.
+
+    `start_sha256` is then the hash of these hashes.
+    """
     discriminator_lead_images: int = 0
-    """Images after which the generator begins to learn; until then it only feeds the discriminator."""
+    """Number of images for which only the discriminator is trained, before the generator starts to learn."""
     shift: int = 0
-    """The discriminator sees each image moved by up to so many pixels either way, at random."""
+    """Data augmentation: each discriminator input is shifted at random by up to this many pixels."""
     matching_side: int = 0
-    """The generator learns to match the moments of real faces' features, which are taken of images enlarged to this side;
-    0: it learns from the discriminator."""
+    """Enables feature-moment matching, on images upscaled to this side. With 0, training is adversarial."""
     adapt: bool = False
-    """The moments are bounded sums over all faces, taken once, and no discriminator learns. Such a run can be private."""
+    """Match moments that come from bounded sums over all faces, computed once, without training a discriminator.
+
+    Such a run can be differentially private.
+    """
     grey: bool = False
     """With `adapt`: the generator draws grey images from the first step on, for data that has no colour."""
 
@@ -323,12 +328,12 @@ class TrainingConfig:
 
     @property
     def steps(self) -> int:
-        """Optimiser steps of the whole run."""
+        """The number of optimiser steps in the whole run."""
         return self.total_images // self.batch
 
 
 def hash_of_parts(parts: str) -> str:
-    """The hash of hashes in hex, which `start_sha256` holds for several generators.
+    """Combine several space-separated generator hashes into the one hash that `start_sha256` holds.
 
     Raises:
         ConfigError: no such hashes, or more than a stage record can name.
@@ -368,12 +373,12 @@ def _check_resolution(resolution: int, doublings: int) -> None:
 
 
 def to_json(config: TrainingConfig) -> str:
-    """Sorted one-line JSON of a configuration."""
+    """Serialise a configuration as one line of JSON with sorted keys."""
     return json.dumps(dataclasses.asdict(config), sort_keys=True)
 
 
 def from_json(text: str) -> TrainingConfig:
-    """Read what `to_json` wrote, now or before fields with defaults came.
+    """Parse the output of `to_json`. Fields with a default may be missing, as in files of older releases.
 
     Unknown fields and missing ones without a default raise `ConfigError`.
     """
@@ -408,7 +413,7 @@ def override(config: TrainingConfig, assignments: Sequence[str]) -> TrainingConf
 
 
 def differences(before: DataclassInstance, now: DataclassInstance) -> str:
-    """The fields in which two configurations differ, as `field: was X, now Y`, joined by semicolons."""
+    """Format the fields in which two configurations differ, as `field: was X, now Y`, joined by semicolons."""
     was, now_is = (_flat(dataclasses.asdict(config)) for config in (before, now))
     return "; ".join(
         f"{name}: was {was[name]}, now {value}" for name, value in now_is.items() if was[name] != value
@@ -433,7 +438,7 @@ def _read_value(text: str) -> object:
 
 
 def read_fields(kind: type, loaded: object) -> dict[str, Any]:
-    """Arguments of the frozen dataclass `kind` from decoded JSON.
+    """Validate decoded JSON against the dataclass `kind`, and return the arguments for its constructor.
 
     Raises:
         ConfigError: a field is unknown, missing, or of another type.

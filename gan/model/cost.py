@@ -1,4 +1,4 @@
-"""What a configuration will cost, before a single step."""
+"""Count the parameters, operations and memory that a configuration needs, without training it."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from .networks import make_discriminator, make_generator, parameter_count
 from .pooled_features import PooledFeatures
 
 BYTES_PER_WEIGHT = 16
-"""float32 weight, gradient and both Adam moments."""
+"""Memory per parameter in training: the float32 weight, its gradient and both Adam moments."""
 
 
 def training_cost(config: TrainingConfig) -> dict[str, object]:
-    """Weights, steps, and the multiplications of one image's training step (measured, not estimated).
+    """Return a configuration's numbers of parameters and steps, and its measured floating-point operations per image.
 
     `gflop_per_image` counts both updates; penalties that are taken every k-th step count a k-th. `weights_bytes` leaves
     activations out, which grow with the batch.
@@ -65,9 +65,9 @@ def _update_apart(config: TrainingConfig, discriminator: nn.Module, fake: Tensor
 
 
 class _Counter(TorchDispatchMode):  # type: ignore[no-untyped-call]
-    """Sums torch's own formulas over what runs inside.
+    """Counts the floating-point operations that run inside this context, with torch's formulas.
 
-    `FlopCounterMode` also books them by module, and for that refuses a gradient inside of a gradient.
+    `FlopCounterMode` cannot be used, because its per-module tracking fails on second-order gradients.
     """
 
     def __init__(self) -> None:
@@ -78,7 +78,7 @@ class _Counter(TorchDispatchMode):  # type: ignore[no-untyped-call]
         self, func: Any, types: Any, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None
     ) -> Any:
         result = func(*args, **(kwargs or {}))
-        formula = flop_registry.get(func._overloadpacket)  # noqa: SLF001 - torch names no other way
+        formula = flop_registry.get(func._overloadpacket)  # noqa: SLF001 - torch has no public equivalent
         if formula is not None:
             self.total += formula(*args, **(kwargs or {}), out_val=result)
         return result

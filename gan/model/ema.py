@@ -9,7 +9,7 @@ from torch import Tensor, nn
 
 
 class AveragedModel:
-    """Owns a frozen copy of a module that trails it.
+    """Keeps a frozen copy of a module, whose weights are an exponential moving average of the module's.
 
     Args:
         module: what is averaged; never changed.
@@ -23,7 +23,7 @@ class AveragedModel:
         self._ramp = ramp
 
     def decay(self, images_seen: int, batch: int) -> float:
-        """Share of the old average that survives one step of `batch` images."""
+        """Return the share of the old average that survives one step of `batch` images."""
         half_life = min(self._half_life_images, self._ramp * images_seen)
         if half_life <= 0:
             return 0.0
@@ -31,7 +31,7 @@ class AveragedModel:
 
     @torch.no_grad()
     def update(self, module: nn.Module, *, images_seen: int, batch: int) -> None:
-        """Move towards `module`; buffers (batch statistics) are copied."""
+        """Move the averaged weights towards those of `module`. Buffers, such as batch-norm statistics, are copied."""
         weight = 1.0 - self.decay(images_seen, batch)
         averaged: list[Tensor] = list(self.module.parameters())
         current: list[Tensor] = list(module.parameters())

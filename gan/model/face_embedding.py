@@ -4,7 +4,7 @@ The weights are read from dlib's own file. This is not a general reader of that 
 one file are, and refuses any other.
 
 The network was trained on crops from the brows to the chin. It recognises people only when it is shown that part of an
-image, so whoever compares identities must pass the `Framing` that fits their images.
+image, so callers that compare identities must pass the `Framing` that fits their images.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ SIDE = 150
 MEAN_LEVELS = (122.782, 117.001, 104.298)
 LEVELS = 256
 STAGES = ((32, 3), (64, 4), (128, 3), (256, 3), (256, 1))
-"""Channels and blocks; every stage but the first begins by halving the side."""
+"""Channels and number of blocks in each stage of dlib's ResNet. Every stage but the first halves the side."""
 DIMENSION = 128
 TENSOR_VERSION = 2
 IMAGES_AT_ONCE = 16
@@ -50,20 +50,20 @@ class Framing:
 
 
 WHOLE_IMAGE = Framing(name="whole image", left=0.0, top=0.0, side=1.0)
-"""For tight crops, such as those of FER2013."""
+"""The framing of images that are already cropped to the face, such as those of FER2013."""
 CELEBA_CROP = Framing(name="CelebA crop", left=10 / 64, top=19 / 64, side=45 / 64)
-"""For the central square of CelebA's aligned images, and for faces from a generator that was trained on them."""
+"""The framing of the central square of CelebA's aligned images, and of faces from a generator trained on them."""
 
 
 class FaceEmbedding(nn.Module):
-    """Maps images (N, 3, R, R) in [-1, 1] to points (N, 128), which are close for the same person. Never learns.
+    """dlib's frozen face recogniser. It maps images (N, 3, R, R) in [-1, 1] to embeddings (N, 128).
 
     Args:
         framing: where the face is in each image.
 
     Raises:
         MissingPackageError: the weights are not installed.
-        CheckpointError: they are others.
+        CheckpointError: the weights file has the wrong hash.
     """
 
     mean: Tensor
@@ -105,7 +105,7 @@ class FaceEmbedding(nn.Module):
 
 
 def weights_path() -> Path:
-    """Where dlib's file is: in torch's folder, else in a package; `MissingPackageError` if in neither."""
+    """Find dlib's weights in torch's cache or in their Python package, or raise `MissingPackageError`."""
     kept = kept_weights(Path(FILE).name)
     if kept.exists():
         return kept
@@ -128,7 +128,7 @@ class _Block(nn.Module):
 
     def forward(self, images: Tensor) -> Tensor:
         inner = self.second(functional.relu(self.first(images)))
-        if self._halves:  # dlib adds tensors of different shapes as if zeros followed
+        if self._halves:  # dlib zero-pads tensors of different shapes before adding them
             images = functional.avg_pool2d(images, 2)
             images = functional.pad(images, (0, 0, 0, 0, 0, inner.shape[1] - images.shape[1]))
             inner = functional.pad(inner, (0, images.shape[-1] - inner.shape[-1]) * 2)
@@ -136,7 +136,7 @@ class _Block(nn.Module):
 
 
 class _Weights:
-    """The tensors of the file in their order, which leads from the image to the embedding."""
+    """Reads the tensors of dlib's weights file one after another, from the input layer to the output."""
 
     def __init__(self, path: Path) -> None:
         self._data = path.read_bytes()
@@ -146,7 +146,7 @@ class _Weights:
             raise CheckpointError(f"{path} is not dlib's face embedding", expected=SHA256, got=digest)
 
     def matrix(self, rows: int, columns: int = 1) -> Tensor:
-        """The next tensor of this shape: its version and four sizes, each after its length, then float32."""
+        """Read the next tensor of this shape: a length-prefixed version and four sizes, then float32 values."""
         numbers = [n.to_bytes(4, "little").rstrip(b"\0") for n in (TENSOR_VERSION, rows, columns, 1, 1)]
         header = b"".join(bytes([len(number)]) + number for number in numbers)
         start = self._data.index(header, self._position) + len(header)
@@ -155,7 +155,7 @@ class _Weights:
         return torch.from_numpy(values).view(rows, columns)
 
     def convolution(self, channels: int, width: int, kernel: int, *, halves: bool) -> nn.Module:
-        """The next convolution, with the affine layer after it folded in."""
+        """Read the next convolution, and fold the affine layer that follows it into its weights."""
         layer = nn.Conv2d(channels, width, kernel, stride=2 if halves else 1, padding=0 if halves else 1)
         values = self.matrix(layer.weight.numel() + width).flatten()
         scale, shift = self.matrix(2 * width).flatten().chunk(2)

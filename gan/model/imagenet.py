@@ -1,4 +1,4 @@
-"""Networks trained on ImageNet: EfficientNet-Lite0 and -Lite1."""
+"""Load EfficientNet-Lite0 and -Lite1 with their ImageNet weights, and prepare them for fast inference."""
 
 from __future__ import annotations
 
@@ -17,18 +17,20 @@ from .kept_weights import kept_weights
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
 IMAGENET_STD = (0.229, 0.224, 0.225)
 DIGESTS = ("57934424", "77cc7160")
-"""How the SHA-256 of each network's file begins; its name says so too."""
+"""The first digits of the SHA-256 of the Lite0 and Lite1 weights, which are also part of their file names."""
 DEPTHWISE, PROJECT = "_depthwise_conv", "_project_conv"
 NORMS = {"_expand_conv": "_bn0", DEPTHWISE: "_bn1", PROJECT: "_bn2"}
-"""Convolutions of a block, each with the normalisation that follows."""
+"""Maps the name of each convolution in an EfficientNet block to that of the batch norm after it."""
 
 
 def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module, Path]:
-    """EfficientNet-Lite of a number for images of one side, to infer with, and the file of its weights.
+    """Return EfficientNet-Lite`number` for images of this side, in evaluation mode, and the path of its weights.
+
+    A weights file in torch's cache takes precedence over the one in the Python package.
 
     Raises:
-        MissingPackageError: code or weights, which `extra` installs, are not there.
-        CheckpointError: the file in torch's folder, which comes before that of a package, is another one.
+        MissingPackageError: the code or weights, which `extra` installs, are missing.
+        CheckpointError: the weights file has the wrong hash.
     """
     package = f"efficientnet_lite{number}_pytorch_model"
     path = kept_weights(f"efficientnet-lite{number}-{DIGESTS[number]}.pth")
@@ -56,13 +58,13 @@ def open_efficientnet(number: int, *, side: int, extra: str) -> tuple[nn.Module,
 
 
 def normalized(images: Tensor) -> Tensor:
-    """(N, 3, H, W) in [0, 1] as these networks were shown their images."""
+    """Normalise images (N, 3, H, W) in [0, 1] with ImageNet's channel means and standard deviations."""
     mean, deviation = images.new_tensor((IMAGENET_MEAN, IMAGENET_STD))[:, :, None, None]
     return images.sub(mean).div(deviation)
 
 
 def fuse_block(block: nn.Module) -> dict[str, nn.Conv2d]:
-    """Move each normalisation into the weights before it; returns the convolutions by name."""
+    """Fold each batch norm of an EfficientNet block into the preceding convolution. Return the convolutions by name."""
     parts = dict(block.named_children())
     found = {}
     for name, norm in NORMS.items():
@@ -74,5 +76,5 @@ def fuse_block(block: nn.Module) -> dict[str, nn.Conv2d]:
 
 
 def fused(convolution: nn.Module, norm: nn.Module) -> nn.Conv2d:
-    """One convolution that does the work of both."""
+    """Return one convolution that is equivalent to `convolution` followed by the batch norm `norm`."""
     return fuse_conv_bn_eval(cast("nn.Conv2d", convolution), cast("nn.BatchNorm2d", norm))

@@ -1,4 +1,4 @@
-"""Where people keep the weights of published networks: torch's own folder, which `TORCH_HOME` moves."""
+"""Locate pretrained weights in torch's cache folder, which `TORCH_HOME` can change."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ import torch
 
 
 def kept_weights(name: str) -> Path:
-    """Where a file of that name is, or would be."""
+    """Return the path of a weights file in torch's cache, whether or not it exists."""
     return Path(torch.hub.get_dir()) / "checkpoints" / name

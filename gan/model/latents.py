@@ -1,4 +1,4 @@
-"""The protocol's latent vectors for many indices at once.
+"""Derive the protocol's latent vectors from a seed, for many indices at once.
 
 The definition is `consensus.latent`; this is the same function over numpy arrays, and a test
 holds the two equal.
@@ -20,7 +20,7 @@ SEED_TEXT_TAG = "facechain/seed-text/v1"
 
 
 def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray[np.float32]:
-    """Latent vectors (len(indices), dimension), float32, exact in every bit.
+    """Return the float32 latent vectors (len(indices), dimension), bit for bit as the protocol defines them.
 
     Raises:
         ValueError: the seed is not 32 bytes, or an index or the dimension is out of range.
@@ -33,7 +33,7 @@ def latent_batch(seed: bytes, indices: Sequence[int], dimension: int) -> NDArray
 
 
 def parse_seed(text: str) -> bytes:
-    """32 bytes from 64 hex digits, or the tagged hash of any other text (such as a number)."""
+    """Convert text to a 32-byte seed. 64 hex digits are decoded, and any other text, such as a number, is hashed."""
     if not text:
         raise ConfigError("empty seed", expected="64 hex digits or any text", got="nothing")
     if len(text) == 2 * SEED_BYTES:
@@ -45,5 +45,5 @@ def parse_seed(text: str) -> bytes:
 
 
 def derive_seed(seed: bytes, purpose: str) -> int:
-    """A 32-bit seed for a library's own generator, one per purpose."""
+    """Derive a 32-bit seed for a library's random number generator. Each `purpose` gets a different one."""
     return int.from_bytes(hashlib.sha256(purpose.encode() + b"\x00" + seed).digest()[:4], "big")

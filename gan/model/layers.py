@@ -1,4 +1,4 @@
-"""Layers and initialisation that the families of networks share."""
+"""The self-attention layer and the weight initialisation that all GAN architectures here share."""
 
 from __future__ import annotations
 
@@ -24,7 +24,6 @@ class SelfAttention(nn.Module):
         self.gate = nn.Parameter(torch.zeros(()))
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to the same shape."""
         count, channels, height, width = images.shape
         query = self.query(images).flatten(2).transpose(1, 2)
         key = self.key(images).flatten(2).transpose(1, 2)
@@ -36,7 +35,7 @@ class SelfAttention(nn.Module):
 
 
 def initialize(root: nn.Module, kind: Init, *, leak: float) -> None:
-    """Draw every weight of the convolutions and linear layers under `root`; biases start at 0."""
+    """Randomly initialise the weights of all convolutions and linear layers in `root`, and zero their biases."""
     for module in root.modules():
         if not isinstance(module, nn.Conv2d | nn.ConvTranspose2d | nn.Linear):
             continue

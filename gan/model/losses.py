@@ -1,4 +1,4 @@
-"""Objectives: smoothed BCE of the paper, relativistic pairing (RpGAN), zero-centred penalties.
+"""The GAN losses: the paper's label-smoothed cross-entropy, relativistic pairing (RpGAN), and the R1 and R2 penalties.
 
 The penalties differentiate the discriminator twice and therefore run it eagerly, in float32.
 """
@@ -16,13 +16,13 @@ from .config import LossConfig, LossKind
 Scorer = Callable[[Tensor], Tensor]
 
 MAX_LEAD = 30.0
-"""Of a real score over a fake one; beyond it both slopes have long reached their ends."""
+"""Cap on a real score minus a fake score, which keeps `exp` finite. Both gradients saturate well before it."""
 
 
 def discriminator_loss(
     config: LossConfig, real: Tensor, fake: Tensor, *, real_noise: Tensor, fake_noise: Tensor
 ) -> Tensor:
-    """Loss of the discriminator for scores (N,); the noises are U(0, 1) per image."""
+    """Return the discriminator's loss for scores (N,). The noise arguments are U(0, 1) samples for label smoothing."""
     if config.kind is LossKind.RPGAN:
         return functional.softplus(fake - real).mean()
     real_labels = config.real_label_low + (1.0 - config.real_label_low) * real_noise
@@ -33,22 +33,22 @@ def discriminator_loss(
 
 
 def generator_loss(config: LossConfig, real: Tensor, fake: Tensor) -> Tensor:
-    """Loss of the generator (non-saturating; the paper's Algorithm 1 has the sign wrong)."""
+    """Return the loss of the generator (non-saturating; the paper's Algorithm 1 has the sign wrong)."""
     if config.kind is LossKind.RPGAN:
         return functional.softplus(real - fake).mean()
     return functional.binary_cross_entropy_with_logits(fake, torch.ones_like(fake))
 
 
 def generator_share(real: Tensor, fake: Tensor) -> Tensor:
-    """What turns the slope of the discriminator's relativistic loss at each fake score into the generator's, (N,).
+    """Return the factors (N,) that convert the discriminator's RpGAN gradient at each fake score to the generator's.
 
-    The slopes are σ(fake - real) and -σ(real - fake); their ratio is -exp(real - fake).
+    The two gradients are σ(fake - real) and -σ(real - fake), so their ratio is -exp(real - fake).
     """
     return -torch.exp((real - fake).clamp(max=MAX_LEAD))
 
 
 def gradient_penalty(score: Scorer, images: Tensor) -> Tensor:
-    """Mean squared norm of the score's gradient at `images` (R1 on reals, R2 on fakes)."""
+    """Return the mean squared norm of the score's gradient at `images` (R1 on reals, R2 on fakes)."""
     points = images.detach().requires_grad_()
     (gradient,) = torch.autograd.grad(score(points).sum(), points, create_graph=True)
     return gradient.square().sum(dim=(1, 2, 3)).mean()

@@ -1,10 +1,11 @@
-"""Convolutions of stride 2 as matrix products over patches, where those are the faster ones: on a CPU, in float32.
+"""Faster stride-2 convolutions for the CPU in float32, computed as matrix products over patches.
 
-oneDNN's kernels lose up to half of their speed near the 4x4 end of a network, where so few positions give them little to
-run along, and more at the three channels of an image. Results differ by rounding only.
+oneDNN's kernels lose up to half their speed on the small feature maps near 4x4, and more on the three
+channels of an image. Results differ only by rounding.
 
-A convolution from `fine` to `coarse` images, the way back, and the slope of the weight are linear in each of their two
-arguments, so the derivatives of each are the other two. That also makes them differentiable twice, as R1 and R2 need.
+`fine` is the larger feature map and `coarse` the one of half its side. The convolution, its transpose and the
+weight gradient are all bilinear, and the derivatives of each are the other two. So they can be differentiated
+twice, as the R1 and R2 penalties require.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ KERNEL = 4
 STRIDE = 2
 PADDING = 1
 INPUT_SIDE_MAX = 2 * BASE_RESOLUTION
-"""Layers with a larger input gain only next to an image."""
+"""Largest input side at which the matrix product is faster, except for layers that read or write RGB."""
 
 
 class _Halve(torch.autograd.Function):
-    """Fine (N, F, 2S, 2S) and weight (C, F, 4, 4) to coarse (N, C, S, S)."""
+    """Stride-2 convolution: maps `fine` (N, F, 2S, 2S) and `weight` (C, F, 4, 4) to (N, C, S, S)."""
 
     @staticmethod
     def forward(ctx: Any, fine: Tensor, weight: Tensor) -> Tensor:
@@ -46,7 +47,7 @@ class _Halve(torch.autograd.Function):
 
 
 class _Double(torch.autograd.Function):
-    """Coarse (N, C, S, S) and weight (C, F, 4, 4) to fine (N, F, 2S, 2S)."""
+    """Stride-2 transposed convolution: maps `coarse` (N, C, S, S) and `weight` (C, F, 4, 4) to (N, F, 2S, 2S)."""
 
     @staticmethod
     def forward(ctx: Any, coarse: Tensor, weight: Tensor) -> Tensor:
@@ -65,7 +66,7 @@ class _Double(torch.autograd.Function):
 
 
 class _Weigh(torch.autograd.Function):
-    """Fine (N, F, 2S, 2S) and coarse (N, C, S, S) to the slope (C, F, 4, 4) of the weight between them."""
+    """Weight gradient (C, F, 4, 4) of a stride-2 convolution between (N, F, 2S, 2S) and (N, C, S, S)."""
 
     @staticmethod
     def forward(ctx: Any, fine: Tensor, coarse: Tensor) -> Tensor:
@@ -84,22 +85,22 @@ class _Weigh(torch.autograd.Function):
 
 
 def _rows(images: Tensor) -> Tensor:
-    """(N, C, S, S) to (N·S·S, C)."""
+    """Reshape feature maps (N, C, S, S) to one row per position, (N·S·S, C)."""
     return images.permute(0, 2, 3, 1).reshape(-1, images.shape[1])
 
 
 def _images(rows: Tensor, count: int, side: int) -> Tensor:
-    """The way back."""
+    """Reshape one row per position, (N·S·S, C), to feature maps (N, C, S, S)."""
     return rows.view(count, side, side, -1).permute(0, 3, 1, 2)
 
 
 def _matrix(weight: Tensor) -> Tensor:
-    """(C, F, 4, 4) to (C, 4·4·F)."""
+    """Reshape convolution weights (C, F, 4, 4) to a matrix (C, 4·4·F)."""
     return weight.permute(0, 2, 3, 1).reshape(len(weight), -1)
 
 
 def _patches(fine: Tensor) -> Tensor:
-    """(N, F, 2S, 2S) to (N·S·S, 4·4·F): what the kernel covers at each coarse position."""
+    """Unfold feature maps (N, F, 2S, 2S) into one row per 4x4 patch at stride 2, (N·S·S, 4·4·F)."""
     count, channels, side, _ = fine.shape
     coarse = side // STRIDE
     padded = functional.pad(fine.permute(0, 2, 3, 1), (0, 0, PADDING, PADDING, PADDING, PADDING)).contiguous()
@@ -111,7 +112,7 @@ def _patches(fine: Tensor) -> Tensor:
 
 
 def _overlay(patches: Tensor, count: int, side: int) -> Tensor:
-    """(N·S·S, 4·4·F) to (N, F, 2S, 2S): the sum of the patches where they lie.
+    """Fold patches (N·S·S, 4·4·F) into feature maps (N, F, 2S, 2S), summing where they overlap.
 
     A kernel of 4 covers two pairs of rows and two of columns, and each pair belongs to one position of a grid of S + 1.
     """
@@ -126,40 +127,36 @@ def _overlay(patches: Tensor, count: int, side: int) -> Tensor:
 
 
 class HalvingConvolution(nn.Conv2d):
-    """The same layer; from 8x8 to 4x4, and from an image, it is a matrix product."""
+    """A stride-2 `Conv2d` that runs as a matrix product if its input is RGB or at most 8x8."""
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to half the side."""
         if self.bias is None or (images.shape[-1] > INPUT_SIDE_MAX and self.in_channels != RGB):
             return super().forward(images)
         return cast("Tensor", _Halve.apply(images, self.weight)) + self.bias[:, None, None]
 
 
 class DoublingConvolution(nn.ConvTranspose2d):
-    """The same layer; from 4x4 and 8x8, and to an image, it is a matrix product."""
+    """A stride-2 `ConvTranspose2d` that runs as a matrix product if its output is RGB or its input at most 8x8."""
 
     def forward(self, images: Tensor, output_size: list[int] | None = None) -> Tensor:
-        """(N, C, H, W) to twice the side."""
         if self.bias is None or (images.shape[-1] > INPUT_SIDE_MAX and self.out_channels != RGB):
             return super().forward(images, output_size)
         return cast("Tensor", _Double.apply(images, self.weight)) + self.bias[:, None, None]
 
 
 class TiledHalving(HalvingConvolution):
-    """The same layer; by `winograd` where that pays."""
+    """A stride-2 convolution that uses the Winograd algorithm when that is faster."""
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to half the side."""
         if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1] // STRIDE):
             return super().forward(images)
         return winograd.halve(images, self.weight) + self.bias[:, None, None]
 
 
 class TiledDoubling(DoublingConvolution):
-    """The same layer; by `winograd` where that pays."""
+    """A stride-2 transposed convolution that uses the Winograd algorithm when that is faster."""
 
     def forward(self, images: Tensor, output_size: list[int] | None = None) -> Tensor:
-        """(N, C, H, W) to twice the side."""
         if self.bias is None or not winograd.pays(self.weight, len(images), images.shape[-1]):
             return super().forward(images, output_size)
         return winograd.double(images, self.weight) + self.bias[:, None, None]
@@ -173,9 +170,10 @@ FASTER: dict[type[nn.Module], type[nn.Module]] = {
 
 
 def quicken(network: nn.Module, *, tiled: bool = False) -> None:
-    """Replace the layers of `network` that have a faster form; weights and their names stay.
+    """Switch the stride-2 convolutions of `network` to faster CPU versions, keeping their weights and names.
 
-    `tiled` is for training. Rendering keeps its rounding, because the hashes of registered faces depend on it.
+    `tiled` adds the Winograd algorithm and is only for training. It rounds differently, and the hashes of
+    registered faces depend on the rounding.
     """
     forms = TILED if tiled else FASTER
     for layer in network.modules():

@@ -22,7 +22,7 @@ GROUP_CHANNELS = 16
 
 
 class Generator(nn.Module):
-    """Latent (N, D) to images (N, 3, R, R) in [-1, 1]."""
+    """The DCGAN generator with self-attention. It maps latents (N, D) to images (N, 3, R, R) in [-1, 1]."""
 
     def __init__(self, config: GeneratorConfig) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ class Generator(nn.Module):
         initialize(self, config.init, leak=0.0)
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Images for latents; float32 whatever autocast chose inside."""
+        """Return the images in float32, also under autocast."""
         start = self.project(latents).view(-1, self.config.widths[0], BASE_RESOLUTION, BASE_RESOLUTION)
         start = start.contiguous(memory_format=torch.channels_last)
         start = functional.relu(self.project_norm(start))
@@ -53,7 +53,7 @@ class Generator(nn.Module):
 
 
 class Discriminator(nn.Module):
-    """Images (N, 3, R, R) to one score each (N,); positive means real."""
+    """The DCGAN discriminator. It maps images (N, 3, R, R) to scores (N,), where positive means real."""
 
     def __init__(self, config: DiscriminatorConfig) -> None:
         super().__init__()
@@ -71,30 +71,30 @@ class Discriminator(nn.Module):
         initialize(self, config.init, leak=config.leak)
 
     def features(self, images: Tensor) -> Tensor:
-        """Flat features of the last convolution, (N, C·16)."""
+        """Return the flat features of the last convolution, (N, C·16)."""
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Scores in float32."""
+        """Return the scores in float32, also under autocast."""
         return cast("Tensor", self.score(self.features(images))).float().flatten()
 
 
 def make_generator(config: GeneratorConfig) -> Generator | ResidualGenerator:
-    """Untrained generator of the family that `config` names."""
+    """Build an untrained generator of the family that `config` names."""
     return ResidualGenerator(config) if config.family is Family.RESIDUAL else Generator(config)
 
 
 def make_discriminator(
     config: DiscriminatorConfig,
 ) -> Discriminator | ResidualDiscriminator | PerceptualDiscriminator:
-    """Untrained discriminator of the family that `config` names."""
+    """Build an untrained discriminator of the family that `config` names."""
     if config.family is Family.PERCEPTUAL:
         return PerceptualDiscriminator(config)
     return ResidualDiscriminator(config) if config.family is Family.RESIDUAL else Discriminator(config)
 
 
 def parameter_count(module: nn.Module) -> int:
-    """Number of trainable weights."""
+    """Return the number of trainable weights."""
     return sum(weight.numel() for weight in module.parameters() if weight.requires_grad)
 
 

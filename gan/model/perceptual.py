@@ -17,14 +17,14 @@ from .imagenet import DEPTHWISE, PROJECT, fuse_block, fused, normalized, open_ef
 from .layers import RGB, initialize
 
 ENLARGED = 2
-"""Times the side of an image: the first layer halves it at once."""
+"""Factor by which images are upscaled for EfficientNet, whose first layer halves their side again."""
 DEVIATIONS = (14.7, 13.3, 10.2, 3.8)
-"""Of each stage's features, over faces of 32x32."""
+"""Standard deviation of each EfficientNet stage's features, measured on 32x32 faces."""
 HEAD_WIDTH = 64
 
 
 class PerceptualDiscriminator(nn.Module):
-    """Images (N, 3, R, R) to one score each (N,): the sum over heads of their mean score; positive means real."""
+    """Scores images (N, 3, R, R) with one head per EfficientNet stage and one on pixels. A positive sum means real."""
 
     def __init__(self, config: DiscriminatorConfig) -> None:
         super().__init__()
@@ -35,16 +35,16 @@ class PerceptualDiscriminator(nn.Module):
         self.heads = nn.ModuleList([*heads, _pixel_head(config)])
 
     def forward(self, images: Tensor) -> Tensor:
-        """Scores in float32."""
+        """Return the scores in float32, also under autocast."""
         seen = [*self.sight(images), images]
         maps = [head(part) for head, part in zip(self.heads, seen, strict=True)]
         return torch.stack([scores.float().mean(dim=(1, 2, 3)) for scores in maps]).sum(dim=0)
 
 
 class FrozenFeatures(nn.Module):
-    """EfficientNet-Lite1 up to its last stage, for images of one side; never learns.
+    """A frozen EfficientNet-Lite1 that returns the feature maps of its stages, for images of a fixed side.
 
-    Evaluation measures in EfficientNet-Lite0, whose weights are others.
+    Evaluation uses EfficientNet-Lite0, which has different weights.
 
     Raises:
         MissingPackageError: its code or weights are not installed.
@@ -58,7 +58,7 @@ class FrozenFeatures(nn.Module):
         self.stem = fused(parts["_conv_stem"], parts["_bn0"])
         stages: list[list[nn.Module]] = []
         self.channels: list[int] = []
-        """Of what each stage gives, at a quarter of the side, an eighth, and so on."""
+        """Number of output channels of each stage. The stages have a quarter of the side, an eighth, and so on."""
         for block in parts["_blocks"].children():
             convolutions = fuse_block(block)
             if not stages or (convolutions[DEPTHWISE].stride[0] > 1 and len(stages[0]) > 1):
@@ -70,7 +70,7 @@ class FrozenFeatures(nn.Module):
         self.requires_grad_(requires_grad=False)
 
     def forward(self, images: Tensor) -> list[Tensor]:
-        """Features of images in [-1, 1], one tensor a stage, each with a deviation of about 1."""
+        """Return one feature map per stage for images in [-1, 1], scaled to a standard deviation of about 1."""
         large = functional.interpolate(
             images, size=(self._side, self._side), mode="bilinear", align_corners=False
         )
@@ -101,7 +101,7 @@ def _pixel_head(config: DiscriminatorConfig) -> nn.Module:
 
 def _halving(channels: int, width: int, kernel: int, config: DiscriminatorConfig) -> list[nn.Module]:
     layers: list[nn.Module] = [nn.Conv2d(channels, width, kernel, stride=2, padding=1)]
-    if channels != RGB:  # or it would not see brightness and colour
+    if channels != RGB:  # a batch norm on the first layer would hide brightness and colour
         layers.append(nn.BatchNorm2d(width))
     return [*layers, nn.LeakyReLU(config.leak)]
 

@@ -1,4 +1,4 @@
-"""How much of each pattern, from textures to whole objects, a network trained on ImageNet finds in an image."""
+"""Spatially averaged EfficientNet features from several depths, which moment-matching training compares."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from torch.nn import functional
 from .imagenet import PROJECT, fuse_block, fused, normalized, open_efficientnet
 
 TAPPED_BLOCKS = (3, 6, 8, 10, 12, 14, 16, 18)
-"""Of the network's 21. Each is read where it is widest, before its projection."""
+"""Indices of the blocks, out of 21, whose features are used. Each is read before its projection, where it is widest."""
 
 
 class PooledFeatures(nn.Module):
-    """Images (N, 3, R, R) in [-1, 1], enlarged to `side`, to means of channels of EfficientNet-Lite1 (N, 6272).
+    """Maps images in [-1, 1], upscaled to `side`, to the channel means (N, 6272) of a frozen EfficientNet-Lite1.
 
-    Never learns. Evaluation measures in EfficientNet-Lite0, whose weights are others.
+    Evaluation uses EfficientNet-Lite0, which has different weights.
 
     Raises:
         MissingPackageError: its code or weights are not installed.
@@ -40,7 +40,7 @@ class PooledFeatures(nn.Module):
         self._tapped.append(inputs[0].mean(dim=(2, 3)))
 
     def forward(self, images: Tensor) -> Tensor:
-        """Those of the tapped blocks, then those of the last layer."""
+        """Return the channel means of the `TAPPED_BLOCKS`, followed by those of the last layer."""
         large = functional.interpolate(images.add(1).div(2), size=self._side, mode="bicubic", antialias=True)
         shown = normalized(large.clamp(0, 1))
         self._tapped.clear()

@@ -1,4 +1,4 @@
-"""The named presets and, for the paper's, the deviations that running it forces."""
+"""The named training configurations, and the list of ways in which `ppsa-paper` has to deviate from the paper."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ PPSA_PLUS = TrainingConfig(
     bf16=True,
     seed=0,
 )
-"""For a CPU. Two values were chosen by trial.
+"""A preset for training on a CPU. Its penalty weight and discriminator width were chosen by experiment.
 
 The penalty weight falls from .1 to .01. From .5 to .1 it held the discriminator so tight that real and fake scores hardly
 differed: `fd_efficientnet_lite0` was 150 instead of 124 after 49,920 images (1,000 faces; real ones have 13). The wide
@@ -86,7 +86,7 @@ PPSA_PERCEPTUAL = replace(
     bf16=False,
     shift=3,
 )
-"""For training on from a generator of `ppsa-plus`.
+"""A preset that continues training a `ppsa-plus` generator against a perceptual discriminator.
 
 With twice the `generator_share`, faces came nearer to real ones in the features of EfficientNet-Lite0 and farther from them in
 those of dlib.
@@ -104,7 +104,7 @@ PPSA_MATCHING = replace(
     shift=0,
     matching_side=224,
 )
-"""For finishing a generator that no longer gains from a discriminator.
+"""A preset that fine-tunes a generator by moment matching, once adversarial training no longer improves it.
 
 With the last layer alone, at a side of 128, faces came nearer to real ones only in the network that taught them.
 """
@@ -120,7 +120,7 @@ PPSA_ADAPT = replace(
     matching_side=64,
     adapt=True,
 )
-"""For moving a public generator towards other faces, with or without differential privacy. Its discriminator is unused.
+"""A preset that adapts a public generator to other faces, optionally with differential privacy.
 
 Matching the moments of pixels too, at two and eight times this learning rate, destroyed the faces.
 """
@@ -215,12 +215,12 @@ PAPER_DEVIATIONS = (
 
 
 def deviations(preset: str) -> tuple[str, ...]:
-    """What a run of `preset` does otherwise than the paper prints (empty for our own presets)."""
+    """Return the ways in which `preset` deviates from the paper. Only `ppsa-paper` has such a list."""
     return PAPER_DEVIATIONS if preset == PPSA_PAPER.preset else ()
 
 
 def find_preset(name: str) -> TrainingConfig:
-    """The preset of that name, or `ConfigError`."""
+    """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
         raise ConfigError("unknown preset", expected=", ".join(sorted(PRESETS)), got=name)
     return PRESETS[name]

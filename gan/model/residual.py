@@ -20,7 +20,7 @@ GENERATOR_LEAK = 0.2
 
 
 class ResidualBlock(nn.Module):
-    """x + conv(act(conv(act(x)))), both 3x3."""
+    """A pre-activation residual block with two 3x3 convolutions: x + conv(act(conv(act(x))))."""
 
     def __init__(self, channels: int, *, leak: float) -> None:
         super().__init__()
@@ -29,22 +29,20 @@ class ResidualBlock(nn.Module):
         self._leak = leak
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to the same shape."""
         inner = self.first(functional.leaky_relu(images, self._leak))
         added: Tensor = images + self.last(functional.leaky_relu(inner, self._leak))
         return added
 
 
 class Double(nn.Module):
-    """Twice the side by bilinear interpolation."""
+    """A layer that doubles height and width by bilinear interpolation."""
 
     def forward(self, images: Tensor) -> Tensor:
-        """(N, C, H, W) to (N, C, 2H, 2W)."""
         return functional.interpolate(images, scale_factor=2, mode="bilinear", align_corners=False)
 
 
 class ResidualGenerator(nn.Module):
-    """Latent (N, D) to images (N, 3, R, R), meant for [-1, 1] and not forced into it."""
+    """Maps latents (N, D) to images (N, 3, R, R). The output is nominally in [-1, 1], but is not clamped."""
 
     def __init__(self, config: GeneratorConfig) -> None:
         super().__init__()
@@ -63,14 +61,14 @@ class ResidualGenerator(nn.Module):
         _start_as_identity(self, leak=GENERATOR_LEAK, config=config)
 
     def forward(self, latents: Tensor) -> Tensor:
-        """Images for latents; float32 whatever autocast chose inside."""
+        """Return the images in float32, also under autocast."""
         start = self.project(latents).view(-1, self.config.widths[0], BASE_RESOLUTION, BASE_RESOLUTION)
         start = start.contiguous(memory_format=torch.channels_last)
         return cast("Tensor", self.body(start)).float()
 
 
 class ResidualDiscriminator(nn.Module):
-    """Images (N, 3, R, R) to one score each (N,); positive means real."""
+    """Maps images (N, 3, R, R) to scores (N,), where positive means real."""
 
     def __init__(self, config: DiscriminatorConfig) -> None:
         super().__init__()
@@ -88,11 +86,11 @@ class ResidualDiscriminator(nn.Module):
         _start_as_identity(self, leak=config.leak, config=config)
 
     def features(self, images: Tensor) -> Tensor:
-        """Flat features of the last stage, (N, C·16)."""
+        """Return the flat features of the last stage, (N, C·16)."""
         return cast("Tensor", self.body(images)).flatten(1)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Scores in float32."""
+        """Return the scores in float32, also under autocast."""
         return cast("Tensor", self.score(self.features(images))).float().flatten()
 
 

@@ -1,4 +1,4 @@
-"""What ResNet-18 learned from ImageNet: one published file, known by its hash."""
+"""Download and verify the published ImageNet weights of ResNet-18."""
 
 from __future__ import annotations
 
@@ -12,18 +12,18 @@ from torch import Tensor
 from ..errors import CheckpointError, MissingPackageError
 
 REPOSITORY: Final = "timm/resnet18.a1_in1k"
-"""At huggingface.co; Wightman et al. 2021, Apache-2.0."""
+"""The model's repository at huggingface.co (Wightman et al. 2021, Apache-2.0)."""
 REVISION: Final = "491b427b45c94c7fb0e78b5474cc919aff584bbf"
 FILE: Final = "model.safetensors"
 SHA256: Final = "80c49dee3da4822c009c5a7fe591e9223c5a2cfcf95a4067ca4dfb5a7b89c612"
 
 
 def open_resnet_weights(path: Path | None) -> dict[str, Tensor]:
-    """The trained ResNet-18 from a file; None: from huggingface.co, or from its cache on this machine.
+    """Load ResNet-18's weights from `path`. With None, they come from huggingface.co or its local cache.
 
     Raises:
         MissingPackageError: no file is named, and nothing is installed to download it with.
-        CheckpointError: it cannot be had, or is another file.
+        CheckpointError: the download failed, or the file has the wrong hash.
     """
     path = path or _download()
     with path.open("rb") as file:
@@ -46,5 +46,7 @@ def _download() -> Path:
         ) from error
     try:
         return Path(hf_hub_download(REPOSITORY, FILE, revision=REVISION))
-    except Exception as error:  # those of its HTTP library pass through, and that changes between releases
+    except (
+        Exception
+    ) as error:  # errors of its HTTP library pass through, and that library changes between releases
         raise CheckpointError("cannot download ResNet-18", got=str(error), hint=by_hand) from error

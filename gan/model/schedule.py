@@ -1,4 +1,4 @@
-"""What changes in the course of a run, as a function of the images seen."""
+"""Compute the learning rate, Adam's betas and the penalty weight from the number of images seen."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from .config import TrainingConfig
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """Values of one step."""
+    """The scheduled hyperparameters of one training step."""
 
     learning_rate: float
     betas: tuple[float, float]
     penalty_weight: float
-    """γ of R1 + R2."""
+    """The weight γ of the R1 and R2 gradient penalties."""
 
 
 def settings_at(config: TrainingConfig, images_seen: int) -> Settings:
-    """Straight lines from the starting values to the end values, then constant."""
+    """Interpolate the hyperparameters linearly to their end values, then keep them constant."""
     length = config.schedule_images or config.total_images
     share = min(1.0, images_seen / length)
     optimizer, loss = config.optimizer, config.loss

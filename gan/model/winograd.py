@@ -15,18 +15,18 @@ from torch import Tensor
 from torch.nn import functional
 
 TILE = 4
-"""The side of the coarse images must be a multiple of it."""
+"""Side of a Winograd tile. The side of the smaller feature map must be a multiple of it."""
 CELLS = TILE + 1
 POINTS = ((0.0, 1.0), (1.0, 1.0), (-1.0, 1.0), (0.5, 1.0), (1.0, 0.0))
-"""As (numerator, denominator); the last is infinity. Small ones keep the rounding small."""
+"""The interpolation points as (numerator, denominator). The last is infinity. Small values limit rounding errors."""
 TILES_MIN = 64
-"""In a batch. Fewer do not earn what evaluating the weight costs."""
+"""Fewest tiles per batch for which the Winograd algorithm saves more than transforming the weights costs."""
 CHANNELS_MIN = 64
-"""Fewer do not earn what moving the tiles costs."""
+"""Fewest channels for which the Winograd algorithm saves more than rearranging the tiles costs."""
 
 
 def _evaluation(terms: int) -> Tensor:
-    """(25, terms²): from the coefficients of a polynomial in two variables to its values."""
+    """Return the matrix (25, terms²) that evaluates a polynomial in two variables at all pairs of `POINTS`."""
     powers = [[above**n * below ** (terms - 1 - n) for n in range(terms)] for above, below in POINTS]
     axis = torch.tensor(powers, dtype=torch.float64)
     return torch.kron(axis, axis)
@@ -38,13 +38,13 @@ _INTERPOLATION = _evaluation(CELLS).inverse()
 
 
 def pays(weight: Tensor, count: int, side: int) -> bool:
-    """Whether this is the faster way for `count` coarse images of that side."""
+    """Return whether the Winograd algorithm is faster for `count` images whose smaller feature map has this side."""
     across, rest = divmod(side, TILE)
     return rest == 0 and count * across**2 >= TILES_MIN and min(weight.shape[:2]) >= CHANNELS_MIN
 
 
 def halve(fine: Tensor, weight: Tensor) -> Tensor:
-    """Fine (N, F, 2S, 2S) and weight (C, F, 4, 4) to coarse (N, C, S, S), as `conv2d`."""
+    """Compute `conv2d` at stride 2, from `fine` (N, F, 2S, 2S) and `weight` (C, F, 4, 4) to (N, C, S, S)."""
     count, channels, side, _ = fine.shape
     across = side // (2 * TILE)
     values = _mapped(_INTERPOLATION.t(), _Cut.apply(fine)).view(CELLS**2, -1, 4 * channels)
@@ -54,7 +54,7 @@ def halve(fine: Tensor, weight: Tensor) -> Tensor:
 
 
 def double(coarse: Tensor, weight: Tensor) -> Tensor:
-    """Coarse (N, C, S, S) and weight (C, F, 4, 4) to fine (N, F, 2S, 2S), as `conv_transpose2d`."""
+    """Compute `conv_transpose2d` at stride 2, from `coarse` (N, C, S, S) and `weight` (C, F, 4, 4) to (N, F, 2S, 2S)."""
     count, channels, side, _ = coarse.shape
     across = side // TILE
     tiles = coarse.permute(0, 2, 3, 1).view(count, across, TILE, across, TILE, -1).permute(2, 4, 0, 1, 3, 5)
@@ -64,23 +64,23 @@ def double(coarse: Tensor, weight: Tensor) -> Tensor:
 
 
 def _kernel_cells(weight: Tensor) -> Tensor:
-    """(C, F, 4, 4) to (2·2, C, 2·2·F)."""
+    """Rearrange 4x4 kernels (C, F, 4, 4) as 2x2 kernels with four times the channels, (2·2, C, 2·2·F)."""
     cells = weight.permute(0, 2, 3, 1).view(len(weight), 2, 2, 2, 2, -1).permute(1, 3, 0, 2, 4, 5)
     return cells.reshape(4, len(weight), -1)
 
 
 def _kernel_values(cells: Tensor) -> Tensor:
-    """(2·2, A, B) to (25, A, B)."""
+    """Transform 2x2 kernels (2·2, A, B) to their values at the 25 interpolation points, (25, A, B)."""
     return _mapped(_OF_KERNEL, cells).view(-1, *cells.shape[1:])
 
 
 def _mapped(matrix: Tensor, stack: Tensor) -> Tensor:
-    """`matrix` applied along the leading axes of `stack`; the others become one."""
+    """Multiply `matrix` with the leading axes of `stack`, and flatten the remaining axes into one."""
     return matrix.to(stack) @ stack.reshape(matrix.shape[1], -1)
 
 
 class _Cut(torch.autograd.Function):
-    """Fine (N, F, 8T, 8T) to the overlapping cells (5, 5, N, T, T, 2, 2, F) of its tiles."""
+    """Cuts feature maps (N, F, 8T, 8T) into overlapping tiles of 5x5 cells, with shape (5, 5, N, T, T, 2, 2, F)."""
 
     @staticmethod
     def forward(_ctx: Any, fine: Tensor) -> Tensor:
@@ -93,7 +93,7 @@ class _Cut(torch.autograd.Function):
 
 
 class _Overlay(torch.autograd.Function):
-    """The transpose of `_Cut`: the sum of the cells where they lie."""
+    """The transpose of `_Cut`: assembles tiles into feature maps, summing where they overlap."""
 
     @staticmethod
     def forward(_ctx: Any, cells: Tensor) -> Tensor:
@@ -112,7 +112,7 @@ class _Overlay(torch.autograd.Function):
 
 
 def _cells(padded: Tensor) -> Tensor:
-    """(N, 8T + 2, 8T + 2, F) seen as (5, 5, N, T, T, 2, 2, F)."""
+    """View padded feature maps (N, 8T + 2, 8T + 2, F) as overlapping tiles (5, 5, N, T, T, 2, 2, F)."""
     count, side, _, channels = padded.shape
     cells = padded.view(count, side // 2, 2, side // 2, 2, channels)
     return cells.unfold(1, CELLS, TILE).unfold(3, CELLS, TILE).permute(6, 7, 0, 1, 3, 2, 4, 5)

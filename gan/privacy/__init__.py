@@ -1,4 +1,5 @@
-"""Privacy of a generator: differentially private training, and attacks that measure what any training leaks.
+"""Measure what a trained generator reveals about its training faces, with membership inference and other tests.
 
-What is guaranteed, what is only measured, and what neither covers: docs/privacy.md.
+Differentially private training is in `training.private`. docs/privacy.md explains what is guaranteed, what is
+only measured, and what neither covers.
 """

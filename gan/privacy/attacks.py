@@ -1,8 +1,8 @@
-"""Membership inference: by what is generated, plain or calibrated, by the discriminator; all also person by person.
+"""Three membership inference attacks on a generator, each evaluated per image and per person.
 
-The first two need generated images only, which anyone has, and for the calibrated one faces of strangers; the
-discriminator's needs a checkpoint that is never published, and bounds what an insider learns. Non-members are
-people whom training never saw.
+The first scores a face by its distance to the nearest generated image, which anyone can do. The second
+calibrates that distance with faces of strangers. The third uses the discriminator's score; it needs a
+checkpoint that is never published, and shows what an insider could learn. Non-members are held-out people.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from .membership import MIN_PEOPLE, Attack, Scored, judge
 
 BLOCK = 512
 CALIBRATION_SHARE = 1 / 3
-"""Share of the held-out people whose faces calibrate; the others are the calibrated attack's non-members."""
+"""Share of the held-out people who serve as references in the calibrated attack. The others are its non-members."""
 NEAREST = "nearest generated image"
 CALIBRATED = "calibrated nearest image"
 DISCRIMINATOR = "discriminator score"
@@ -30,7 +30,7 @@ Floats = NDArray[np.float64]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Nearest:
-    """For each image the nearest of others, plain or mirrored."""
+    """The result of a nearest-neighbour search: for each image, the distance to its neighbour and that one's index."""
 
     rms: Floats
     """Root mean square difference in grey levels of 255."""
@@ -39,19 +39,19 @@ class Nearest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Calibration:
-    """Faces of strangers, which tell how near images come to a face that nobody trained on.
+    """The held-out faces for the calibrated attack, split into references and non-members.
 
-    GAN-Leaks takes the images of a second generator for this. Photographs serve as those of a perfect one that never saw the
-    members, and nobody has to train it.
+    The references show how close images come to a face by chance. GAN-Leaks trains a second generator for
+    this. Photographs of strangers stand in for a perfect one that never saw the members.
     """
 
     references: FaceSet
-    """Of people who are neither members nor non-members."""
+    """Faces of people who are used neither as members nor as non-members."""
     non_members: FaceSet
 
 
 def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibration:
-    """Split the held-out people by the hash that held them out, so that it is the same split in every run.
+    """Split the held-out people into references and non-members, by a hash, so that every run gets the same split.
 
     Raises:
         PrivacyError: too few people on a side.
@@ -68,7 +68,7 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibr
 
 
 def nearest_images(images: Pixels, others: Pixels) -> Nearest:
-    """Compare (N, H, W, 3) with all of (M, H, W, 3), block by block; memory grows with N + M."""
+    """Find each image's nearest neighbour among `others`, plain or mirrored. Memory grows linearly with both sets."""
     centre = others.reshape(len(others), -1).mean(axis=0, dtype=np.float64).astype(np.float32)
     targets = _flat(np.concatenate([others, others[:, :, ::-1]]), centre)
     squares = (targets**2).sum(dim=1)
@@ -89,7 +89,7 @@ def _flat(images: Pixels, centre: NDArray[np.float32]) -> torch.Tensor:
 
 @torch.inference_mode()
 def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device: Device) -> Floats:
-    """Scores of images, each the mean of its plain and its mirrored form."""
+    """Return the discriminator's score for each image, averaged with that of its mirror image."""
     module = discriminator.to(device.torch_device).eval()
     found = []
     for start in range(0, len(images), BLOCK):
@@ -101,7 +101,7 @@ def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device:
 
 
 def choose_people(faces: FaceSet, *, images: int, seed: int = 0) -> FaceSet:
-    """All images of people drawn at random until there are at least so many, or nobody is left."""
+    """Pick random people, with all their images, until there are at least `images` images or no people are left."""
     numbers = people_of(faces)
     counts = np.bincount(numbers)
     order = np.random.default_rng(seed).permutation(len(counts))
@@ -110,7 +110,7 @@ def choose_people(faces: FaceSet, *, images: int, seed: int = 0) -> FaceSet:
 
 
 def people_of(faces: FaceSet) -> NDArray[np.int64]:
-    """Number of the person of each image; an image without identity is a person of its own."""
+    """Return a person number for each image. An image without an identity counts as a separate person."""
     keys = [who or f"/{name}" for who, name in zip(faces.identities, faces.names, strict=True)]
     return np.unique(np.array(keys), return_inverse=True)[1].astype(np.int64)
 
@@ -124,7 +124,7 @@ def run_attacks(
     discriminator: torch.nn.Module | None,
     device: Device,
 ) -> tuple[Attack, ...]:
-    """All attacks that can be run, image by image and person by person."""
+    """Run every attack whose inputs are available, once per image and once per person."""
 
     def by_distance(faces: FaceSet) -> Scored:
         return Scored(scores=-nearest_images(faces.images, generated).rms, people=people_of(faces))
@@ -152,5 +152,5 @@ def run_attacks(
 
 
 def _calibrated(scored: Scored, images: Pixels, strangers: Pixels) -> Scored:
-    """Subtract what every image near to all faces has in common (GAN-Leaks, arXiv 1909.03935)."""
+    """Correct the scores for faces that are close to many images anyway (GAN-Leaks, arXiv 1909.03935)."""
     return Scored(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)

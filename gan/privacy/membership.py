@@ -1,4 +1,4 @@
-"""How well a score tells members of the training set from others: AUC, and true positives at few false ones.
+"""Evaluate a membership inference attack: its AUC, and its true positive rate at low false positive rates.
 
 Intervals come from resampling *people*, since images of one person are not independent. An operating point
 that the number of non-members cannot resolve is refused rather than guessed.
@@ -18,7 +18,7 @@ FALSE_POSITIVE_RATES = (0.001, 0.01)
 RESAMPLINGS = 500
 CONFIDENCE = 0.95
 COARSE_FALSE_POSITIVES = 10
-"""Below so many false positives an operating point is stamped as coarse."""
+"""A true positive rate is marked as coarse if it rests on fewer false positives than this."""
 MIN_PEOPLE = 10
 
 Floats = NDArray[np.float64]
@@ -27,14 +27,14 @@ Ints = NDArray[np.int64]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scored:
-    """Scores of one side, higher for a likelier member, with the person of each."""
+    """An attack's scores for the members or for the non-members. A higher score means more likely a member."""
 
     scores: Floats
     people: Ints
-    """Numbers from 0 on without gaps."""
+    """The person that each score belongs to, numbered from 0 without gaps."""
 
     def by_person(self) -> Scored:
-        """One score per person: the mean over their images."""
+        """Return one score per person: the mean over that person's images."""
         counts = np.bincount(self.people)
         means = np.bincount(self.people, weights=self.scores) / counts
         return Scored(scores=means, people=np.arange(len(means)))
@@ -42,17 +42,16 @@ class Scored:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OperatingPoint:
-    """Share of members found when at most so many non-members are taken for members."""
+    """An attack's true positive rate at a fixed false positive rate, with its confidence interval."""
 
     false_positive_rate: float
     true_positive_rate: float | None
-    """None: the non-members are too few."""
+    """Share of members that the attack detects. None if there are too few non-members to measure it."""
     low: float | None
     high: float | None
     note: str
 
     def to_json(self) -> dict[str, object]:
-        """Plain values."""
         return {
             "fpr": self.false_positive_rate,
             "tpr": self.true_positive_rate,
@@ -63,7 +62,7 @@ class OperatingPoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attack:
-    """Outcome of one membership inference attack; 0.5 is guessing."""
+    """The result of one membership inference attack. An AUC of 0.5 equals guessing."""
 
     name: str
     unit: str
@@ -76,11 +75,10 @@ class Attack:
 
     @property
     def succeeds(self) -> bool:
-        """Whether the whole interval lies above guessing."""
+        """Whether the AUC's whole confidence interval is above 0.5, so that the attack beats guessing."""
         return self.low > 0.5
 
     def to_json(self) -> dict[str, object]:
-        """Plain values."""
         return {
             "attack": self.name,
             "unit": self.unit,
@@ -95,7 +93,7 @@ class Attack:
 
 
 def most_found(false_positive_rate: float, *, epsilon: float, delta: float) -> float:
-    """Largest share of records that any attack on an (ε, δ)-private training can find at a false positive rate."""
+    """Return the highest true positive rate that (ε, δ)-differential privacy allows at this false positive rate."""
     return min(1.0, math.exp(epsilon) * false_positive_rate + delta)
 
 
@@ -156,17 +154,17 @@ def _point(rate: float, found: float, interval: Floats, count: int) -> Operating
 
 
 def _weights(side: Scored, draw: np.random.Generator) -> Floats:
-    """How often each image is in a resampling of the people."""
+    """Draw a bootstrap sample of people, and return how often each image occurs in it."""
     people = int(side.people.max()) + 1
     return np.bincount(draw.integers(0, people, people), minlength=people)[side.people].astype(np.float64)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Ranks:
-    """Both sides sorted once by score, so that each resampling costs sums only."""
+    """The scores of members and non-members, sorted once so that each bootstrap resample needs only cumulative sums."""
 
     order: Ints
-    """Members first, then non-members, by falling score."""
+    """Indices that sort the concatenated member and non-member scores in descending order."""
     ends: Ints
     """Last position of each run of equal scores."""
     members: int
@@ -179,7 +177,7 @@ class _Ranks:
         return cls(order=order, ends=ends, members=len(members))
 
     def measure(self, members: Floats, non_members: Floats) -> tuple[float, tuple[float, ...]]:
-        """AUC and true positive rates under weights of the images."""
+        """Return the AUC and the true positive rates, given a weight for each member and non-member."""
         weights = np.concatenate([members, non_members])[self.order]
         is_member = self.order < self.members
         true = np.append(0.0, np.cumsum(np.where(is_member, weights, 0.0))[self.ends])

@@ -1,4 +1,4 @@
-"""Generated faces beside the training faces they are nearest to: numbers for everybody, faces for the operator."""
+"""Find each generated face's nearest training face. Only the operator may see the resulting image pairs."""
 
 from __future__ import annotations
 
@@ -27,18 +27,18 @@ _RED = (180, 0, 0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Neighbours:
-    """Distances of generated faces to training faces and, for scale, to as many faces nobody trained on."""
+    """The distances from generated faces to their nearest training faces, with held-out faces as a baseline."""
 
     rms: np.ndarray[tuple[int], np.dtype[np.float64]]
-    """To the nearest of all training faces, per generated face."""
+    """For each generated face, the RMS difference in grey levels to its nearest training face."""
     index: np.ndarray[tuple[int], np.dtype[np.int64]]
     nearer_to_training: float
-    """Share of generated faces nearer to the training faces than to held-out ones, equally many; 0.5 is chance."""
+    """Share of generated faces that are nearer to a training face than to a held-out one. Chance is 0.5."""
     compared: int
-    """Faces on each side of that comparison."""
+    """Number of training faces, and of held-out faces, behind `nearer_to_training`."""
 
     def facts(self) -> dict[str, object]:
-        """Aggregates only."""
+        """Return the aggregate statistics for the privacy record. They describe no single face."""
         low, middle = np.quantile(self.rms, [0.01, 0.5])
         return {
             "nearest_training_face_rms_least": round(float(self.rms.min()), 3),

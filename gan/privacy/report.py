@@ -46,21 +46,21 @@ NO_GUARANTEE = "no differential privacy"
 DEFAULT_GENERATED = 2_000
 DEFAULT_PROBES = 3_000
 PLANTED = 200
-"""Training faces that the release filter is shown as if they had been generated; so many again mirrored."""
+"""Number of training faces, each plain and mirrored, that are fed to the release filter to test that it rejects them."""
 
 STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED)
-"""What the privacy record repeats of the training record that it links to; a record has few details."""
+"""The details that the privacy record copies from the training record. A record has room for only a few."""
 
 Step = Callable[[str], object]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReportOptions:
-    """How much is measured."""
+    """The sample sizes and settings of a privacy report."""
 
     generated: int = DEFAULT_GENERATED
     probes: int = DEFAULT_PROBES
-    """Images of members, and as many of others."""
+    """Number of training images, and of held-out images, on which the attacks are run."""
     false_match_rate: float = DEFAULT_FALSE_MATCH_RATE
     verifier: bool = True
     """Whether to ask the face verifier, which embeds every training face."""
@@ -68,20 +68,20 @@ class ReportOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PrivacyReport:
-    """What was found; everything but the sheet is aggregates."""
+    """The results of a privacy report. Only the image at `sheet` shows real faces; the rest is aggregates."""
 
     guarantee: Mapping[str, str]
     attacks: tuple[Attack, ...]
     measured: Mapping[str, object]
-    """Neighbours, release filter, face verifier, duplicates."""
+    """Statistics on nearest training faces, the release filter, the face verifier and duplicates."""
     missing: tuple[str, ...]
-    """What could not be measured, and why."""
+    """One line for each measurement that was skipped, with the reason."""
     sheet: Path
     stage: Path
 
     @property
     def statement(self) -> str:
-        """One line about the guarantee."""
+        """A one-line description of the differential privacy guarantee, or of its absence."""
         if not self.guarantee:
             return NO_GUARANTEE
         found = self.guarantee
@@ -91,11 +91,10 @@ class PrivacyReport:
 
     @property
     def bounds(self) -> Mapping[float, float]:
-        """Per false positive rate, the share of records that the guarantee lets any attack find; empty without one."""
+        """The highest true positive rate that the guarantee, if any, allows at each false positive rate."""
         return _bounds(self.guarantee)
 
     def to_json(self) -> dict[str, object]:
-        """Plain values."""
         return {
             "statement": self.statement,
             "guarantee": dict(self.guarantee),
@@ -111,10 +110,10 @@ class PrivacyReport:
 
 
 def data_of_run(folder: Path) -> dict[str, str]:
-    """What a run says about its data: at least `digest`, `heldout_share` and `resolution`.
+    """Return a run's description of its data set, with at least `digest`, `heldout_share` and `resolution`.
 
     Raises:
-        PrivacyError: the folder tells neither.
+        PrivacyError: the folder has neither a `dataset.json` nor a dataset stage record.
     """
     path = folder / DATASET_FILE
     known = read_document(path)
@@ -189,7 +188,7 @@ def report_on(
 
 
 def _check_sound(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
-    """Refuse a run of release 0.1.0 that misread its data: nothing that it held out is known to be unseen."""
+    """Raise `PrivacyError` for a run of release 0.1.0 whose held-out faces may have been trained on."""
     fault = find_fault(about, faces)
     if fault is None:
         return
@@ -208,7 +207,7 @@ def _calibration(held_out: FaceSet, share: float, images: int) -> tuple[Calibrat
 
 
 def _discriminator(folder: Path, loaded: LoadedGenerator) -> tuple[torch.nn.Module | None, tuple[str, ...]]:
-    """The discriminator of the same step, if the run folder still has it and the generator learned from it."""
+    """Load the discriminator that was trained with this generator. If there is none, return None and the reason."""
     if loaded.config.matching_side or loaded.images_seen <= loaded.config.discriminator_lead_images:
         return None, ("discriminator: the generator has learned nothing from it",)
     newest = newest_state(folder)
@@ -265,7 +264,7 @@ def _duplicate_facts(generated: Pixels) -> dict[str, object]:
 
 
 def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
-    """What the training record says of differential privacy; empty without."""
+    """Return the `dp_` details of the training record. They are empty if the run was not differentially private."""
     found: dict[str, str] = {}
     for record in stages:
         if record.stage_type is StageType.TRAINING:

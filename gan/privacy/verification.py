@@ -1,4 +1,4 @@
-"""How often a face verifier accepts a generated face as a training person, beside the same rate for real strangers.
+"""Measure how often a face verifier matches generated faces to training people, compared with real strangers.
 
 Among thousands of training faces a verifier finds a match for many strangers too. Only a generated rate above theirs
 suggests that the generator draws the people it was trained on.
@@ -14,16 +14,16 @@ from ..data.datasets import FaceSet, Pixels
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verification:
-    """Shares from 0 to 1, all at one threshold."""
+    """How often a face verifier matches generated faces, strangers and the same person, all at one threshold."""
 
     generated_accepted: float
     strangers_accepted: float
     same_person_accepted: float
-    """Of pairs of different photographs of one held-out person. It shows how much the verifier can recognise at all."""
+    """Share of pairs of photographs of the same held-out person that match. It shows the verifier's sensitivity."""
     method: str
 
     def facts(self) -> dict[str, object]:
-        """Aggregates for the privacy record, which has room for few details."""
+        """Return the aggregate statistics for the privacy record."""
         return {
             "verifier": self.method,
             "verifier_accepts_generated": round(self.generated_accepted, 4),

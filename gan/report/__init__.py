@@ -1,1 +1,1 @@
-"""One page about a run: the paper's tables and figures as they come out here, and why some cannot come out at all."""
+"""Build the HTML report of a training run, which compares its results with the PPSA-GAN paper's tables and figures."""

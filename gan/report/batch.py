@@ -1,4 +1,4 @@
-"""What a page shows of a batch: its faces with the blocks that hold them, one image's trail, predicted expressions."""
+"""Prepare a batch's sections of the report: its contact sheet, one image's provenance, and expressions."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ RECORDS_BYTES_MAX: Final = DOCUMENT_BYTES_MAX
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placed:
-    """A part of the batch as the receipt places it."""
+    """One batch statement from a submission receipt, with its number of images and its block height."""
 
     images: int
     statement: str
@@ -40,10 +40,10 @@ class Placed:
 
 
 def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
-    """The receipt's parts in order; those that no node has are left out.
+    """Return the batch statements of a receipt in order, leaving out those that were not submitted.
 
     Raises:
-        ReportError: it is no receipt.
+        ReportError: the document is not a receipt.
     """
     try:
         return tuple(
@@ -61,7 +61,7 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
 
 
 def registered_sheet(folder: Path, parts: Sequence[Placed]) -> bytes | None:
-    """PNG of faces spread over the batch, each with block and hash (the paper's figure 10); None before any is sealed."""
+    """Draw faces with their block and hash (the paper's figure 10). Return None if none is in a block yet."""
     records = read_records(folder)
     count = min(SHEET_FACES, len(records))
     places = np.linspace(0, len(records) - 1, count).astype(int).tolist() if count else []
@@ -84,7 +84,7 @@ def trail(
     stages: Sequence[StageRecord],
     anchored: Mapping[str, Mapping[str, Any]],
 ) -> tuple[tuple[str, str], ...]:
-    """Where the first image of the batch stands, from its pixels to the data set (the paper's figure 11)."""
+    """Return the provenance of the batch's first image as table rows, from its pixels to the data set (figure 11)."""
     records = read_records(folder)
     part = _part_of(0, parts)
     if not len(records) or part is None:
@@ -107,10 +107,10 @@ def trail(
 
 
 def expressions(folder: Path) -> Distribution | None:
-    """The predicted expressions beside the batch; None where there are none.
+    """Summarise the batch folder's predicted expressions, or return None if it has none.
 
     Raises:
-        DatasetError: the file speaks of other images.
+        DatasetError: the file describes other images.
     """
     if not (folder / EXPRESSIONS_FILE).is_file():
         return None
@@ -118,7 +118,7 @@ def expressions(folder: Path) -> Distribution | None:
 
 
 def read_images(folder: Path, most: int) -> Pixels:
-    """The first images of the batch, at most `most` of them, as (N, H, W, 3) uint8."""
+    """Return the first images of the batch, at most `most` of them, as (N, H, W, 3) uint8."""
     records = read_records(folder)
     return np.stack([_image(folder, records[place]) for place in range(min(most, len(records)))])
 
@@ -129,7 +129,7 @@ def _height(item: Mapping[str, Any]) -> str:
 
 
 def read_records(folder: Path) -> Records:
-    """The batch's records, in order."""
+    """Return the batch's records, in order."""
     return Records(read_bounded(folder / RECORDS_FILE, RECORDS_BYTES_MAX))
 
 

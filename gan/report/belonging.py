@@ -1,7 +1,7 @@
-"""Keeps off a run's page what belongs to another generator or another batch.
+"""Check that the evaluation, batch and receipt in a report all belong to the run's generator.
 
-A generator is known by the SHA-256 of its file, which its training record and every evaluation name; a batch by the
-records roots of its parts, which its receipt names together (`group`).
+A generator is identified by the SHA-256 of its file, which its training record and every evaluation contain.
+A batch is identified by the receipt's `group`, a hash of the Merkle roots of its parts.
 """
 
 from __future__ import annotations
@@ -22,26 +22,26 @@ from ..model.checkpoints import GENERATOR_FILE
 from ..stages import STAGE_FILE, StageRecord
 
 MEASURED_VERDICTS: Final = ("accuracy", "precision", "recall", "auc")
-"""Verdicts that come with an interval since they are resampled."""
+"""The discriminator metrics that must have a confidence interval. Earlier releases wrote them without one."""
 
 
 def generator_hash(run: Path) -> str:
-    """SHA-256 of the run's generator, in hexadecimal."""
+    """Return the SHA-256 of the run's generator, in hexadecimal."""
     return hashlib.sha256((run / GENERATOR_FILE).read_bytes()).hexdigest()
 
 
 def identity(record: StageRecord) -> str:
-    """The record without its label, which differs from folder to folder."""
+    """Return a key that identifies a stage record regardless of its label, which differs between folders."""
     return json.dumps({**record.to_json(), "label": ""}, sort_keys=True)
 
 
 def check_evaluation(
     folder: Path, document: Mapping[str, Any] | None, stages: Sequence[StageRecord], *, generator: str
 ) -> None:
-    """Compare what an evaluation and the stage records beside it speak of with the run's generator.
+    """Check that an evaluation and its stage records belong to the generator with this hash.
 
     Raises:
-        ReportError: it is of another generator, or older than intervals of the verdicts.
+        ReportError: they belong to another generator, or the evaluation predates confidence intervals.
     """
     trained = _trained(stages)
     if trained is not None and trained != generator:
@@ -63,17 +63,17 @@ def check_evaluation(
 
 
 def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) -> None:
-    """Compare the generator that a batch was made with to the run's; ReportError when it is another one."""
+    """Raise `ReportError` unless the batch was made by the generator with this hash."""
     trained = _trained(stages)
     if trained != generator:
         _refuse(f"{folder} was made by another generator", generator, trained)
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
-    """Compare the batch that a receipt speaks of with the batch at hand.
+    """Check that the receipt `told` was issued for the batch with these records.
 
     Raises:
-        ReportError: it is another one, or the receipt does not say.
+        ReportError: the receipt is for another batch, or does not identify its batch.
     """
     ends = list(accumulate((int(part["images"]) for part in told.get("parts", ())), initial=0))
     roots = [Records(records.packed[a * RECORD_BYTES : b * RECORD_BYTES]).root() for a, b in pairwise(ends)]

@@ -1,4 +1,4 @@
-"""The paper's figures and tables one by one: where the page answers each, or why it cannot.
+"""List the paper's figures and tables, each with the report section that reproduces it or the reason why none can.
 
 The numbers are those of Ul Ghani et al. 2024 (doi:10.1016/j.jksuci.2024.102036). Its figures 1 to 3 and tables 1 and 2
 describe the method and report no result.
@@ -14,17 +14,17 @@ BY_SUBJECT: Final = "by subject"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Item:
-    """One figure, table or figure in prose."""
+    """One result of the paper: a figure, a table or a claim in its text."""
 
     number: str
     """The figure, table or section of the paper; `BY_SUBJECT` for a claim that has no single place."""
     subject: str
     section: str
-    """Id of the page's section that answers it; empty where nothing can."""
+    """Id of the report section that reproduces this result. Empty if it cannot be reproduced."""
     part: str
-    """Which part of that section has to be there (`PARTS`); empty where nothing can answer."""
+    """The key in `PARTS` of the content that reproduces this result. Empty if it cannot be reproduced."""
     remark: str = ""
-    """What stands there instead, or why nothing does."""
+    """A note on how the report's version differs from the paper's, or on why there is none."""
 
 
 PARTS: Final = {
@@ -52,7 +52,7 @@ PARTS: Final = {
     "sheet": "facechain submit --batch BATCH --wait 1 --json > FILE, then report --batch BATCH --receipt FILE",
     "trail": "facechain submit --batch BATCH --wait 1 --json > FILE, then report --batch BATCH --receipt FILE",
 }
-"""What a page can hold, and how a part that is not there gets there."""
+"""Maps each optional part of the report to the command that produces its data."""
 
 CHECKLIST: Final = (
     Item(
@@ -175,17 +175,17 @@ CHECKLIST: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """An item, and whether this page answers it."""
+    """One result of the paper, and whether this report reproduces it."""
 
     item: Item
     state: str
-    """`here`, `not measured` or `cannot be answered`."""
+    """One of `here`, `not measured` and `cannot be answered`."""
     how: str
-    """The command that adds what is not measured."""
+    """The command that produces the missing data if the state is `not measured`."""
 
 
 def answers(present: frozenset[str]) -> tuple[Answer, ...]:
-    """Every item against the parts that a page has."""
+    """Return the state of every checklist item, given the keys of `PARTS` that the report contains."""
     return tuple(_answer(item, present) for item in CHECKLIST)
 
 

@@ -1,4 +1,4 @@
-"""What the PPSA-GAN paper states, what is wrong with it where something is, and where the like is measured here."""
+"""List the PPSA-GAN paper's claims, with a comment on each and the metrics that the report shows next to it."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ class Claim:
 
     topic: str
     paper: str
-    """As it stands there."""
+    """The result as the paper reports it."""
     remark: str
-    """Why it cannot be right, or what it says and does not say; empty where nothing is to be said."""
+    """A comment on why the paper's result is implausible, or on how to interpret it. May be empty."""
     figures: tuple[str, ...] = ()
-    """Names of the measures that answer it; a trailing * takes all that begin so."""
+    """Names of this run's metrics to show next to the claim. A trailing * matches any suffix."""
 
 
 CLAIMS: Final = (

@@ -1,4 +1,4 @@
-"""Clusters a batch once more, for its time: a stage record says what came out, and must not depend on a clock."""
+"""Time the clustering of a batch by repeating it. Stage records contain no timings, so that they are reproducible."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ from ..stages import StageRecord
 from .batch import read_images
 
 IMAGES_MAX: Final = 20_000
-"""Images of a large batch that are clustered; decoding them takes longer than clustering does."""
+"""Most images of a batch that are clustered for the timing. Decoding them takes longer than clustering."""
 SEED: Final = hashlib.sha256(b"facechain/report/clustering").digest()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusteringTime:
-    """From decoded pixels to labels."""
+    """The time that clustering took, excluding the decoding of the images."""
 
     images: int
     clusters: int
     seconds: float
-    """By the clock."""
+    """Elapsed wall-clock time."""
     processor_seconds: float
 
 
 def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
-    """Cluster the batch's images as its clustering record says that they were.
+    """Cluster a batch's images with the settings in its clustering record, and return the time taken.
 
     Raises:
-        ConfigError: the record asks for what cannot be.
+        ConfigError: the record's settings are invalid.
     """
     told: Mapping[str, Any] = dict(record.details)
     images = read_images(folder, IMAGES_MAX)

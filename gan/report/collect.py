@@ -1,4 +1,4 @@
-"""Gathers what a run, its evaluation and its batch left on disk; what is missing is named, never guessed."""
+"""Collect the report's data from the folders of a run, its evaluation and its batch, and list what is missing."""
 
 from __future__ import annotations
 
@@ -29,52 +29,52 @@ from .mining import MinedBlocks
 
 ABLATION_FILE = "ablation.json"
 REAL_FACES = 64
-"""Held-out faces beside the samples, and as many columns and rows as those have."""
+"""Number of held-out faces that are shown next to the generated samples, in a grid of the same size."""
 REAL_COLUMNS = 8
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sources:
-    """Where a page takes what it shows; only the run has to be there."""
+    """The inputs of a report. Only `run` is required."""
 
     run: Path
     evaluation: Path | None = None
-    """What `evaluate --out` wrote; the run folder where None."""
+    """The folder that `facechain evaluate --out` wrote. With None, the run folder is used."""
     batch: Path | None = None
     receipt: Path | None = None
-    """What `submit --json` or `produce --json` printed of that batch."""
+    """A file with the output of `submit --json` or `produce --json` for `batch`."""
     ablation: Path | None = None
-    """What `ablation --out` wrote."""
+    """The folder that `facechain ablation --out` wrote."""
     real: Pixels | None = None
-    """Faces (N, H, W, 3) of people never trained on, where the operator wants them in the page."""
+    """Held-out faces (N, H, W, 3), if the operator asked to show real faces in the report."""
     mined: MinedBlocks | None = None
     watts: float = 100.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Picture:
-    """A PNG inside the page."""
+    """A captioned PNG image that is embedded in the report."""
 
     caption: str
     data: str
-    """As a `data:` address."""
+    """The PNG file as a `data:` URL."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
-    """What training took, from its statistics."""
+    """The duration, speed and estimated energy use of a training run."""
 
     images: int
     hours: float
     images_per_second: float
     kilowatt_hours: float
-    """At the power that was assumed."""
+    """Energy use, estimated from the duration and the assumed power `watts`."""
     watts: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gathered:
-    """Everything the page shows; None and empty where nothing was found."""
+    """All data that the report shows. A field is None or empty if its source was not found."""
 
     run: str
     config: Mapping[str, Any] | None
@@ -88,25 +88,25 @@ class Gathered:
     clustered: ClusteringTime | None
     stages: tuple[StageRecord, ...]
     anchored: Mapping[str, Mapping[str, Any]]
-    """What the receipt says of the batch's stages, by `identity`: statement id, level, height of the block."""
+    """The receipt's entry (statement id, level, block height) for each submitted stage, keyed by `identity(record)`."""
     parts: tuple[Placed, ...]
-    """The batch's parts as the receipt places them."""
+    """The batch statements that the receipt lists."""
     trail: tuple[tuple[str, str], ...]
-    """One image's way through the chain."""
+    """The provenance of the batch's first image, as table rows."""
     pictures: Mapping[str, Picture]
     missing: tuple[str, ...]
 
     def stage(self, kind: StageType) -> StageRecord | None:
-        """The latest record of a kind."""
+        """Return the last stage record of this type, or None."""
         return next((record for record in reversed(self.stages) if record.stage_type is kind), None)
 
     def place(self, record: StageRecord) -> Mapping[str, Any] | None:
-        """What the receipt says of a stage; None where the batch was submitted without it."""
+        """Return the receipt's entry for a stage record, or None if the record was not submitted."""
         return self.anchored.get(identity(record))
 
     @property
     def heights(self) -> tuple[int, ...]:
-        """Blocks in which the receipt places stages and parts."""
+        """The heights of the blocks that contain the batch's stage and batch statements."""
         told = [item.get("height") for item in self.anchored.values()]
         return tuple(
             int(height) for height in (*told, *(part.height for part in self.parts)) if height is not None
@@ -119,7 +119,7 @@ def gather(sources: Sources) -> Gathered:
     Raises:
         ReportError: the run holds no generator, a folder is not what its name says, a file in it is damaged, or it
             belongs to another generator or another batch.
-        DatasetError: the batch's expressions speak of other images.
+        DatasetError: the batch's expressions describe other images.
     """
     run, batch = sources.run, sources.batch
     _check_folders(sources)
@@ -191,7 +191,7 @@ def _check_folders(sources: Sources) -> None:
 def _stages(
     sources: Sources, document: Mapping[str, Any] | None, made: tuple[StageRecord, ...]
 ) -> tuple[StageRecord, ...]:
-    """The records of run, evaluation and batch (`made`), each once, where all are of the run's generator."""
+    """Return the distinct stage records of the run, evaluation and batch (`made`), after checking their generator."""
     generator = generator_hash(sources.run)
     kept = read_stages(sources.run / STAGE_FILE)
     folder = sources.evaluation or sources.run
@@ -227,7 +227,7 @@ def _receipt(
 
 
 def _told_receipt(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The one receipt of what `submit`, `submit --resume` or `produce` printed; ValueError where there are several."""
+    """Extract the receipt from the JSON output of `submit` or `produce`. Raise ValueError if there are several."""
     if "receipts" in document:
         (told,) = document["receipts"]
         return dict(told)
@@ -279,7 +279,7 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[Placed]) -> di
 
 
 def _drawn(sources: Sources, parts: Sequence[Placed]) -> dict[str, Picture]:
-    """Pictures that no command wrote: real faces where they were handed in, and the batch as it is registered."""
+    """Draw the report's images that are not read from files: the grid of real faces and the batch's contact sheet."""
     found = {}
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)

@@ -1,4 +1,4 @@
-"""What a measured search for blocks says about the paper's hour and fourteen minutes. The search itself is handed in."""
+"""Compare a mining benchmark, which the caller runs, with the paper's mining time of 1 h 14 min."""
 
 from __future__ import annotations
 
@@ -14,39 +14,39 @@ HEX: Final = 16
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MinedBlocks:
-    """A chain of headers that was mined for the page, and who mined it."""
+    """The results of mining a short chain of headers as a benchmark for the report."""
 
     zero_digits: int
-    """Leading zero hex digits that each hash was to have."""
+    """The difficulty: the number of leading zero hex digits that each block hash needed."""
     hashes: int
-    """Tried in all."""
+    """Total number of hashes that were tried."""
     block_seconds: tuple[float, ...]
-    """Of each block, in order, by the clock."""
+    """The wall-clock time for each block, in order."""
     processor_seconds: float
-    """That the search took in all: what other programs do meanwhile does not count."""
+    """Total CPU time of the search, which excludes other programs."""
     images_per_statement: int
-    """That a batch statement of this project registers at most."""
+    """Most images that one batch statement can register."""
     searcher: str
-    """What searched, and on how many cores."""
+    """A description of the mining backend and the number of cores that it used."""
 
     @property
     def seconds(self) -> float:
-        """In all."""
+        """Total wall-clock time for all blocks."""
         return sum(self.block_seconds)
 
     @property
     def hashes_per_second(self) -> float:
-        """Of processor time, over the whole search."""
+        """The mean hash rate per second of CPU time."""
         return self.hashes / max(self.processor_seconds, 1e-9)
 
 
 def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tuple[tuple[str, str], ...]:
-    """Name and text of each line of the page's table.
+    """Return the rows of the report's mining table as (name, text).
 
     Args:
-        mined: the search.
-        statements: of the batch, its stages included; 0 without one.
-        heights: blocks in which the receipt places them.
+        mined: the benchmark's results.
+        statements: number of the batch's statements, including its stages. 0 if there is no batch.
+        heights: the blocks that contain these statements.
     """
     rate = mined.hashes_per_second
     expected = HEX**mined.zero_digits

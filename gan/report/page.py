@@ -1,4 +1,4 @@
-"""The page: one HTML file that needs nothing else, on a screen and on paper."""
+"""Render the run report as one self-contained HTML file, for screen and print."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ SECTIONS = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """A claim and what stands against it here."""
+    """One claim of the paper, with this run's corresponding results."""
 
     claim: Claim
     ours: tuple[str, ...]
 
 
 def render(gathered: Gathered) -> str:
-    """The whole page."""
+    """Return the report's HTML."""
     evaluation = gathered.evaluation
     judgement = judgement_of(evaluation)
     return (
@@ -92,7 +92,7 @@ def render(gathered: Gathered) -> str:
 
 
 def present_parts(gathered: Gathered) -> frozenset[str]:
-    """Which of `checklist.PARTS` a page of this has."""
+    """Return the keys of `checklist.PARTS` for which the report has data."""
     pictures, evaluation = gathered.pictures, gathered.evaluation
     there = {
         "claims": True,

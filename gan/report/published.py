@@ -1,4 +1,4 @@
-"""What others published about models of small faces: quoted with their source, never measured here."""
+"""Published results of other face generators, which the report quotes with their sources."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Published:
-    """One line of somebody's table."""
+    """The published scores of one model on one data set."""
 
     model: str
     data: str
@@ -70,4 +70,8 @@ PUBLISHED: Final = (
         source="toshas/torch-fidelity, README",
     ),
 )
-"""Beside the paper's own: three models of the same faces are better by a factor of six, and three *private* ones are better too."""
+"""The report's comparison table.
+
+Three models beat the paper's FID on CelebA by a factor of six, and three differentially private ones beat it
+too.
+"""

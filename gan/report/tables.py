@@ -1,4 +1,4 @@
-"""The page's tables that put an evaluation beside the paper: verdicts, pixels, and every figure in a line."""
+"""Format an evaluation for the report's tables, next to the paper's values."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ VERDICTS: Final = (
     ("f1", ".943", ".9897"),
     ("auc", ".991", "cannot be computed from a matrix"),
 )
-"""Name, as the paper prints it, and as it follows from the matrix that the paper prints."""
+"""Each discriminator metric with the value that the paper prints and the value that its confusion matrix implies."""
 
 STATISTICS: Final = (
     ("mean", "close"),
@@ -24,7 +24,7 @@ STATISTICS: Final = (
     ("kurtosis", "close"),
     ("entropy", "7.28 ± .17 and 7.31 ± .19"),
 )
-"""Name, and what is known of the paper's figures for generated and real images."""
+"""Each pixel statistic with what the paper reports for generated and real images."""
 PAIRS: Final = ("real-real", "real-fake", "fake-fake")
 
 
@@ -34,11 +34,11 @@ class Cell:
 
     count: int
     share: float
-    """Of its row, 0..1."""
+    """The count as a share of its row's total, from 0 to 1."""
 
     @property
     def shade(self) -> int:
-        """How dark it is drawn, in percent."""
+        """The darkness of the cell's background, in percent."""
         return round(self.share * 70)
 
 
@@ -53,57 +53,57 @@ class MatrixRow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Line:
-    """A row of texts."""
+    """One table row: its heading and its formatted cells."""
 
     name: str
     cells: tuple[str, ...]
 
 
 def measures_of(evaluation: Evaluation | None) -> Sequence[Mapping[str, Any]]:
-    """All measures; none without an evaluation."""
+    """Return an evaluation's list of metrics, which is empty if there is no evaluation."""
     return list_of(evaluation, "measures")
 
 
 def judgement_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
-    """The discriminator's verdicts; None where they were not taken."""
+    """Return an evaluation's discriminator results, or None if it has none."""
     told = evaluation.get("discriminator") if evaluation else None
     return told if isinstance(told, dict) else None
 
 
 def list_of(evaluation: Evaluation | None, name: str) -> Sequence[Mapping[str, Any]]:
-    """A list of the document; empty where it is not there."""
+    """Return the list that an evaluation stores under `name`, or an empty one."""
     found = evaluation.get(name) if evaluation else None
     return found if isinstance(found, list) else ()
 
 
 def codec_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
-    """Times of PNG and commitment; None in documents from before they were taken."""
+    """Return an evaluation's PNG and hashing times, or None if it predates them."""
     told = evaluation.get("codec") if evaluation else None
     return told if isinstance(told, dict) else None
 
 
 def show_measure(measure: Mapping[str, Any]) -> str:
-    """One figure in a line."""
+    """Format a metric on one line: name, value, compared sets and any warning."""
     against = f" against {measure['right']}" if measure.get("right") else ""
     stamp = f" — {measure['stamp']}" if measure.get("stamp") else ""
     return f"{measure['name']} {show_value(measure)}: {measure['left']}{against}{stamp}"
 
 
 def show_value(measure: Mapping[str, Any]) -> str:
-    """Value and interval."""
+    """Format a metric's value with its confidence interval."""
     interval = measure.get("interval")
     between = f" [{interval[0]:.4g}, {interval[1]:.4g}]" if interval else ""
     return f"{measure['value']:.4g}{between}"
 
 
 def spaces_of(evaluation: Evaluation | None) -> tuple[tuple[str, str], ...]:
-    """Each feature network with the hash of its weights, and its resizer; once each."""
+    """Return the distinct (feature network, resizer) pairs that an evaluation used."""
     found = ((item["space"], item.get("resizer", "")) for item in measures_of(evaluation) if "space" in item)
     return tuple(dict.fromkeys(found))
 
 
 def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
-    """The confusion matrix, each cell with its share of the row."""
+    """Return the confusion matrix, each cell with its share of the row."""
     rows = []
     for truth, key, of in (
         ("held-out people", "real", "held_out_real"),
@@ -119,7 +119,7 @@ def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
 
 
 def verdict_lines(judgement: Mapping[str, Any]) -> tuple[Line, ...]:
-    """Printed by the paper, following from its matrix, and of this run."""
+    """Return a row for each discriminator metric: the paper's value, the one its matrix implies, and this run's."""
     return tuple(
         Line(
             name={"f1": "F1", "auc": "area under the ROC curve"}.get(name, name),
@@ -130,7 +130,7 @@ def verdict_lines(judgement: Mapping[str, Any]) -> tuple[Line, ...]:
 
 
 def pixel_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
-    """Per statistic: the paper's, of generated faces, of real ones, and the effect size."""
+    """Return a row for each pixel statistic: the paper's value, generated faces, real faces and the effect size."""
     measures = measures_of(evaluation)
     lines = []
     for name, paper in STATISTICS:
@@ -143,7 +143,7 @@ def pixel_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
 
 
 def uaci_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
-    """UACI of each kind of pairs, and the effect size against pairs of real faces."""
+    """Return the UACI of each kind of pairs, and the effect size against pairs of real faces."""
     measures = measures_of(evaluation)
     lines = []
     for kind in PAIRS:

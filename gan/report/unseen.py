@@ -1,4 +1,4 @@
-"""Picks photographs of held-out people for a page whose operator asked for them."""
+"""Pick photographs of held-out people, for a report in which the operator asked to see real faces."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ..training.runs import DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 
 def unseen_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:
-    """First face of each held-out person, in the data set's order.
+    """Return the first face of each held-out person, in the data set's order.
 
     Args:
         run: the run folder; its `dataset.json` says which people were held out.

@@ -27,10 +27,10 @@ from .step import derive
 AXES: Final = 128
 TEACHER: Final = "patterns"
 SENSITIVITY: Final = math.sqrt(3)
-"""The most that one record changes the sums by: it adds two vectors and one outer product, each with a norm of at most 1."""
+"""The L2 sensitivity of the sums: a record adds two vectors and one outer product, each of norm at most 1."""
 IMAGES_AT_ONCE: Final = 16
 LEAST_VARIANCE_SHARE: Final = 1e-3
-"""Of the mean variance along the axes. Noise can make an estimated variance negative."""
+"""Lower bound for an estimated variance, as a share of the mean variance. Noise could otherwise make it negative."""
 
 
 class _BoundedFeatures(nn.Module):
@@ -42,7 +42,7 @@ class _BoundedFeatures(nn.Module):
 
     space: RealMoments
     radii: Tensor
-    """(2,): the typical length of each vector before it is bounded."""
+    """The typical length of each of the two feature vectors before it is bounded, with shape (2,)."""
 
     def __init__(self, network: nn.Module) -> None:
         super().__init__()
@@ -84,7 +84,7 @@ class AdaptingTrainer(MatchingTrainer):
         return torch.empty(0)
 
     def _update_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        """Do nothing: the discriminator would have to see real images."""
+        """Skip the discriminator's update, which would need real images."""
 
     def _update_generator(self, real: Tensor, fake: Tensor) -> None:
         super()._update_generator(real, fake)
@@ -96,7 +96,7 @@ class AdaptingTrainer(MatchingTrainer):
         return torch.ones(len(self._images), dtype=torch.float64), len(self._images)
 
     def _release(self, sums: Tensor) -> Tensor:
-        """Return what the generator may learn of the sums, which are all that is computed from real images."""
+        """Return the sums of real features as the generator may see them. The private subclass adds noise here."""
         return sums
 
     @torch.no_grad()
@@ -115,7 +115,10 @@ class AdaptingTrainer(MatchingTrainer):
         self._moments[TEACHER] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
 
     def _sum(self, weights: Tensor) -> Tensor:
-        """Return in one row the weighted sums of the real images' two vectors and of their components' outer products."""
+        """Sum the real images' bounded features, their leading components and those components' outer products.
+
+        The three weighted sums are concatenated into one vector.
+        """
         dimension, count = self._features.space.axes.shape
         total = weights.new_zeros(dimension + count + count**2)
         for images, weight in zip(
@@ -130,7 +133,7 @@ class AdaptingTrainer(MatchingTrainer):
         return total
 
     def state(self) -> dict[str, object]:
-        """See `MatchingTrainer`; includes the feature space, since the starting generator is gone after a step."""
+        """Return the training state with the feature space, which cannot be recomputed once the generator has changed."""
         state = super().state()
         if self._moments:
             state["space"] = {**asdict(self._features.space), "radii": self._features.radii}

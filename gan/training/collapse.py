@@ -1,4 +1,4 @@
-"""Notices a generator that came to draw the same face for every latent."""
+"""Detect mode collapse, in which the generator draws the same face for every latent."""
 
 from __future__ import annotations
 
@@ -8,15 +8,15 @@ from numpy.typing import NDArray
 from ..errors import TrainingDivergedError
 
 COLLAPSED_SHARE = 0.05
-"""Below this share of the real faces' variety a set of images shows one face."""
+"""Samples count as collapsed if their pixel variation is below this share of the real faces'."""
 COLLAPSED_CHECKPOINTS = 2
-"""That many checkpoints in a row."""
+"""Number of consecutive collapsed checkpoints after which training is aborted."""
 GRACE_IMAGES = 20_000
-"""A young generator has not learned to vary yet."""
+"""Collapse is ignored for this many training images, because a new generator has not learned to vary yet."""
 
 
 def variety(images: NDArray[np.uint8]) -> float:
-    """Standard deviation between images (N, H, W, 3), mean over all positions, in grey levels."""
+    """Return the per-pixel standard deviation across images (N, H, W, 3), averaged over all pixels, in grey levels."""
     return float(images.astype(np.float32).std(axis=0).mean())
 
 
@@ -24,8 +24,8 @@ class CollapseWatch:
     """Compares the variety of generated samples with that of real faces at every checkpoint.
 
     Args:
-        real_variety: of the training faces.
-        grace_images: images during which nothing is said.
+        real_variety: the `variety` of the training faces.
+        grace_images: number of initial training images during which collapse is ignored.
     """
 
     def __init__(self, real_variety: float, *, grace_images: int = GRACE_IMAGES) -> None:
@@ -37,7 +37,7 @@ class CollapseWatch:
         """Return the samples' variety as a share of the real faces'.
 
         Raises:
-            TrainingDivergedError: it was too small this time and the times before.
+            TrainingDivergedError: the share was too small at several checkpoints in a row.
         """
         share = variety(samples) / max(self._real_variety, 1e-9)
         low = share < COLLAPSED_SHARE and images_seen > self._grace_images

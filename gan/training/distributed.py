@@ -1,4 +1,4 @@
-"""Several processes that train one model, as `torchrun` starts them.
+"""Data-parallel training across the processes that `torchrun` starts.
 
 Every process draws the random numbers of the whole step and takes its share of the batch; gradients are
 averaged in one flat all-reduce per network. So the result is that of one process with the same batch, up to the order in
@@ -19,12 +19,12 @@ from torch import distributed as dist
 from ..errors import ConfigError
 
 LAUNCHED = ("RANK", "WORLD_SIZE", "LOCAL_RANK")
-"""What `torchrun` puts into the environment of each process."""
+"""The environment variables that `torchrun` sets for each process."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """This process among those that train together; alone by default."""
+    """This process's rank among the processes that train together. The default is a single process."""
 
     rank: int = 0
     size: int = 1
@@ -33,11 +33,11 @@ class Group:
 
     @property
     def leads(self) -> bool:
-        """Whether this process writes the run folder and speaks."""
+        """Whether this is rank 0, which writes the run folder and prints progress."""
         return self.rank == 0
 
     def share(self, batch: int) -> slice:
-        """This process's part of a batch that is drawn as a whole."""
+        """Return this process's slice of a global batch of size `batch`."""
         if batch % self.size:
             raise ConfigError(
                 "the batch cannot be shared evenly", expected=f"a multiple of {self.size}", got=str(batch)
@@ -57,11 +57,11 @@ class Group:
             kept.copy_(mean.view_as(kept))
 
     def average_gradients(self, weights: Iterable[Tensor]) -> None:
-        """Average what `backward` left."""
+        """Replace the gradients of `weights` with their means over all processes."""
         self.average([weight.grad for weight in weights if weight.grad is not None])
 
     def agree(self, value: bool, device: torch.device) -> bool:  # noqa: FBT001 - a vote, not an option
-        """Whether any process says so; all of them get the same answer."""
+        """Return, in every process, whether `value` is true in any of them."""
         if self.size == 1:
             return value
         vote = torch.tensor([float(value)], device=device)
@@ -69,7 +69,7 @@ class Group:
         return bool(vote.item() > 0)
 
     def wait(self) -> None:
-        """Return when every process has come here."""
+        """Block until every process has reached this call."""
         if self.size > 1:
             dist.barrier()
 
@@ -79,7 +79,7 @@ ALONE = Group()
 
 @contextmanager
 def open_group(*, cuda: bool) -> Iterator[Group]:
-    """Join the processes that `torchrun` started, or be alone when it did not.
+    """Join the process group that `torchrun` started. Without `torchrun`, yield a group of one.
 
     Raises:
         ConfigError: the environment names a group but is not complete.

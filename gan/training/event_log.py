@@ -1,4 +1,4 @@
-"""TensorBoard's view of a run: the rows of `stats.jsonl` and the sample grids, as event files."""
+"""Write a run's statistics and sample grids as TensorBoard event files."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class EventLog:
 
     Args:
         run: the run folder.
-        images_seen: where the run goes on; what was written past it is hidden.
+        images_seen: the step at which the run resumes. TensorBoard hides older events beyond it.
     """
 
     def __init__(self, run: Path, *, images_seen: int = 0) -> None:
@@ -37,5 +37,4 @@ class EventLog:
         self._writer.flush()
 
     def close(self) -> None:
-        """End the file."""
         self._writer.close()

@@ -1,4 +1,4 @@
-"""The loop around the training step: when to report, when to save, when to stop."""
+"""The training loop, which runs the steps and decides when to report progress, save a checkpoint and stop."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MIN_SECONDS = 1e-9
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
-    """Means since the last tick."""
+    """A progress report, with the mean losses and speed since the previous report."""
 
     step: int
     images_seen: int
@@ -52,7 +52,7 @@ def train(
 
 
 class _Meter:
-    """Measures the steps since the last tick; time spent on checkpoints is left out."""
+    """Measures training speed between progress reports, excluding the time spent on checkpoints."""
 
     def __init__(self, trainer: Trainer, on_tick: Callable[[Tick], None]) -> None:
         self._trainer = trainer
@@ -60,11 +60,10 @@ class _Meter:
         self.restart()
 
     def restart(self) -> None:
-        """Start measuring here."""
         self._step, self._time = self._trainer.step, time.monotonic()
 
     def tick(self) -> None:
-        """Report and restart; raises `TrainingDivergedError`, says nothing after no steps."""
+        """Report the steps since the last report, if there were any. This may raise `TrainingDivergedError`."""
         trainer = self._trainer
         steps = trainer.step - self._step
         if steps == 0:

@@ -1,10 +1,10 @@
-"""A training step in which the generator matches the moments of real faces' features instead of fooling the discriminator.
+"""Train the generator to match the mean and covariance of real faces' features instead of fooling the discriminator.
 
-A discriminator judges one face at a time and lets a generator be narrower than people are; a covariance does not. The
-discriminator still learns, so that evaluation has a judge, but it teaches nothing.
+A discriminator scores one face at a time, so it tolerates a generator with too little diversity; a covariance
+does not. The discriminator is still trained, for evaluation, but the generator gets no gradient from it.
 
-Two networks give the features. One that knows objects, left alone, overdraws eyes and brows; one that tells persons apart
-holds against that.
+Two frozen networks, the teachers, provide the features. An ImageNet classifier alone exaggerates eyes and
+brows, and a face recogniser counteracts that.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ from .moments import COVARIANCE_IMAGES, IMAGES_PER_AXIS, LEAST, GeneratedMoments
 from .step import Trainer, derive
 
 REAL_IMAGES = 3_000
-"""Training faces, drawn at random, whose moments are the goal."""
+"""Number of randomly chosen training faces from which the target moments are computed."""
 IMAGES_AT_ONCE = {"cpu": 2, "cuda": 32}
-"""Enlarged images in one pass; a processor's cache holds the layers of few."""
+"""Number of upscaled images per forward pass, by device. A CPU's cache holds the activations of only a few."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +40,12 @@ class Teacher:
     _: KW_ONLY
     axes_max: int
     share: float
-    """Size of its gradient at the pixels: the distances of two networks have no common unit."""
+    """Weight of this network's gradient after normalisation, which is needed because the networks' scales differ."""
     cpu_images: int = IMAGES_AT_ONCE["cpu"]
-    """Images in one pass on a CPU."""
+    """Number of images per forward pass on a CPU."""
 
     def parts(self, images: Tensor) -> Sequence[Tensor]:
-        """Split images into passes."""
+        """Split images into chunks for one forward pass each."""
         kind = images.device.type
         return torch.split(images, self.cpu_images if kind == "cpu" else IMAGES_AT_ONCE[kind])
 
@@ -75,7 +75,7 @@ class MatchingTrainer(Trainer):
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
 
     def _open_teachers(self) -> dict[str, Teacher]:
-        """The embedding sees whole images: it serves as features here, and the embedded generator was trained so."""
+        """Load the feature networks. The face embedding gets uncropped images, as it did for the embedded generator."""
         where = self.device.torch_device
         return {
             "patterns": Teacher(PooledFeatures(self.config.matching_side).to(where), axes_max=128, share=1.0),
@@ -96,7 +96,7 @@ class MatchingTrainer(Trainer):
         self._g_adam.step()
 
     def _ask(self, name: str, fake: Tensor) -> Tensor:
-        """The slope of one teacher's distance at the images, which then count in its running moments."""
+        """Return the gradient of one teacher's loss with respect to the images, and update its running moments."""
         teacher, (goal, running) = self._teachers[name], self._moments[name]
         transport = Transport(running, goal)
         slopes, seen = [], []
@@ -114,7 +114,7 @@ class MatchingTrainer(Trainer):
 
     @torch.no_grad()
     def _measure(self) -> None:
-        """Take the moments before the generator's first update, when it has the weights that the run begins with."""
+        """Compute the target moments and the generator's initial moments, before the generator's first update."""
         draw = torch.Generator().manual_seed(derive(self.config.seed, "matching", 0))
         where = self.device.torch_device
         chosen = torch.randperm(len(self._images), generator=draw)[:REAL_IMAGES]
@@ -130,14 +130,14 @@ class MatchingTrainer(Trainer):
             self._moments[name] = goal, GeneratedMoments.of(points, goal, around=points.mean(dim=0))
 
     def state(self) -> dict[str, object]:
-        """With the moments, once they are measured."""
+        """Return the training state, including the feature moments if they have been computed."""
         state = super().state()
         for name, (goal, running) in self._moments.items():
             state |= {f"real_{name}": asdict(goal), f"generated_{name}": asdict(running)}
         return state
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state` without measuring again."""
+        """Continue from `state`, reusing its feature moments."""
         super().restore(state)
         where = self.device.torch_device
         for name in self._teachers:

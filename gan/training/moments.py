@@ -1,7 +1,8 @@
-"""The Fréchet distance between features of real and of generated faces, as something to descend.
+"""The Fréchet distance between the features of real and generated faces, as a training loss.
 
-A batch is too small to tell a covariance, so the moments of the generated faces are running means over the last batches.
-The mean counts in all directions, the covariance along the axes in which real faces vary most.
+One batch is too small to estimate a covariance, so the generated faces' moments are running averages over
+recent batches. The mean is matched in all dimensions, and the covariance only along the real faces' leading
+principal axes.
 """
 
 from __future__ import annotations
@@ -13,34 +14,34 @@ import torch
 from torch import Tensor
 
 IMAGES_PER_AXIS = 4
-"""Fewer leave a covariance close to singular."""
+"""Fewest images per principal axis. With fewer, the covariance is nearly singular."""
 SCALE_FLOOR = 0.3
-"""Share of the median deviation that is added to each, so that a feature which hardly occurs is not blown up."""
+"""Share of the median standard deviation that is added to each feature's, so that rare ones are not amplified."""
 SCALE_MIN = 0.01
-"""For when most features hardly occur."""
+"""Lower bound of a feature's scale, for when even the median standard deviation is near zero."""
 MEAN_IMAGES = 128
 COVARIANCE_IMAGES = 512
-"""How far back the running moments reach. A mean that lags makes the generator overshoot."""
+"""Windows, in images, of the running mean and covariance. A mean that lags makes the generator overshoot."""
 LEAST = 1e-8
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RealMoments:
-    """The space in which features (N, D) are compared; real faces have the mean 0 there."""
+    """The target moments of real faces, and the normalised feature space in which their mean is 0."""
 
     centre: Tensor
     scale: Tensor
-    """(D,) each: standardise a feature."""
+    """`centre` and `scale`, each of shape (D,), standardise the features."""
     axes: Tensor
-    """(D, A), orthonormal."""
+    """The real features' A leading principal axes, as orthonormal columns (D, A)."""
     damping: Tensor
-    """(A,) factors along the axes; without them the few largest would be all that the generator learns."""
+    """Scale factors (A,) for the principal axes. Without them, the few largest axes would dominate the loss."""
     deviations: Tensor
-    """(A,) of real faces along the axes, after the damping."""
+    """The real faces' standard deviation along each principal axis, after damping, with shape (A,)."""
 
     @classmethod
     def of(cls, features: Tensor, *, axes_max: int) -> Self:
-        """From the features of at least `IMAGES_PER_AXIS` real faces."""
+        """Fit the space to the features (N, D) of at least `IMAGES_PER_AXIS` real faces."""
         deviation, centre = torch.std_mean(features, dim=0)
         scale = (deviation + SCALE_FLOOR * deviation.median()).clamp_min(SCALE_MIN)
         _, values, directions = torch.linalg.svd((features - centre) / scale, full_matrices=False)
@@ -51,7 +52,7 @@ class RealMoments:
         return cls(centre=centre, scale=scale, axes=axes, damping=damping, deviations=along * damping)
 
     def place(self, features: Tensor) -> Tensor:
-        """Features (N, D) as points (N, D) of this space."""
+        """Standardise features (N, D) and damp them along the principal axes."""
         plain = (features - self.centre) / self.scale
         return plain + (plain @ self.axes * (self.damping - 1)) @ self.axes.T
 
@@ -65,12 +66,12 @@ class GeneratedMoments:
 
     @classmethod
     def of(cls, points: Tensor, real: RealMoments, *, around: Tensor) -> Self:
-        """From points (N, D). Taken `around` one place (D,), the moments of a batch are the mean of those of its parts."""
+        """Compute the moments of points (N, D) about a fixed centre, so that those of sub-batches can be averaged."""
         along = (points - around) @ real.axes
         return cls(mean=points.mean(dim=0), covariance=along.T @ along / len(points))
 
     def moved_to(self, newest: Self, *, images: int) -> Self:
-        """The running moments after a batch of so many images."""
+        """Return the running moments, updated with the moments `newest` of a batch of `images` images."""
         return type(self)(
             mean=self.mean.lerp(newest.mean, min(1.0, images / MEAN_IMAGES)),
             covariance=self.covariance.lerp(newest.covariance, min(1.0, images / COVARIANCE_IMAGES)),
@@ -78,7 +79,7 @@ class GeneratedMoments:
 
 
 class Transport:
-    """The cheapest way to move one Gaussian onto another: a linear map, whose cost is their Fréchet `distance`."""
+    """The optimal transport map from the generated to the real Gaussian. Its cost is their Fréchet `distance`."""
 
     def __init__(self, generated: GeneratedMoments, real: RealMoments) -> None:
         self._mean, self._axes = generated.mean, real.axes
@@ -90,6 +91,6 @@ class Transport:
         self.distance: Tensor = generated.mean.square().sum() + spread.float()
 
     def excess(self, points: Tensor) -> Tensor:
-        """Each point (N, D) less the place that it is moved to; the slope of the distance there, but for a factor."""
+        """Return each point (N, D) minus its transported position, which is proportional to the distance's gradient."""
         along = (points - self._mean) @ self._axes
         return self._mean + (along - along @ self._map) @ self._axes.T

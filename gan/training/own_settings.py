@@ -1,7 +1,4 @@
-"""The settings of a run that goes on: those that it was started with, whatever is asked for later.
-
-Owns reading them from the run folder, and which of the options that were given they overrule.
-"""
+"""Read the settings with which a run was started. A resumed run keeps them and ignores conflicting options."""
 
 from __future__ import annotations
 
@@ -17,15 +14,15 @@ from .runs import CONFIG_FILE, DATASET_FILE, DEFAULT_HOLDOUT_SHARE
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OwnSettings:
-    """What a run was started with."""
+    """The configuration and hold-out share with which a run was started."""
 
     config: TrainingConfig
     holdout_share: float
 
     def overruled(self, given: Mapping[str, object], assignments: Iterable[str] = ()) -> list[str]:
-        """The options of `facechain train` that the run does not follow, each with the run's own value.
+        """Describe each option of `facechain train` that the resumed run ignores, with the value that it uses instead.
 
-        `given` has values by option, `assignments` those of `--set`.
+        `given` maps option names to values, and `assignments` are the arguments of `--set`.
         """
         config = self.config
         own: dict[str, object] = {
@@ -45,7 +42,7 @@ class OwnSettings:
 
 
 def read_own_settings(run: Path) -> OwnSettings | None:
-    """The settings in a run folder; None where there are none.
+    """Return the settings that a run folder stores, or None if it has none.
 
     Raises:
         ConfigError: they are damaged.

@@ -1,4 +1,4 @@
-"""One process per run folder: two that train into it would overwrite each other's checkpoints."""
+"""Lock a run folder, so that two training processes cannot overwrite each other's checkpoints."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LOCK_FILE: Final = "run.lock"
 
 @contextmanager
 def held(folder: Path) -> Iterator[None]:
-    """Hold a run folder, which is made if need be, until the block or the process ends.
+    """Create a run folder if necessary, and lock it until the block or the process ends.
 
     Raises:
         ConfigError: another process trains into the folder.

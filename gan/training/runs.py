@@ -1,4 +1,4 @@
-"""A training run's folder: configuration, statistics, sample grids, checkpoints and stage record.
+"""Run a training and keep its configuration, statistics, samples, checkpoints and stage records in a run folder.
 
 RUN/config.json      the resolved configuration
 RUN/dataset.json     what it was trained on (counts and digest, never a name or a face)
@@ -69,7 +69,7 @@ VARIETY_FILE = "variety.json"
 SAMPLES = "samples"
 SAMPLE_COLUMNS = 8
 VARIETY_IMAGES = 1_000
-"""Training faces whose variety is the measure."""
+"""Number of real faces whose pixel variation is the baseline for detecting mode collapse."""
 SAMPLE_SEED = hashlib.sha256(b"facechain/samples").digest()
 DEFAULT_CHECKPOINT_IMAGES = 50_000
 DEFAULT_HOLDOUT_SHARE = 0.125
@@ -77,18 +77,18 @@ DEFAULT_HOLDOUT_SHARE = 0.125
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunResult:
-    """What a finished (or stopped) run leaves."""
+    """The result of a finished or stopped training run."""
 
     folder: Path
     generator: Path
     images_seen: int
     images_per_second: float
-    """Over this invocation, checkpoints excluded."""
+    """Mean training speed since this process started or resumed the run, excluding checkpoints."""
     finished: bool
 
 
 class TrainingRun:
-    """Trains into a folder, and goes on there when asked to resume.
+    """A new or resumed training run of a generator, with its folder.
 
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
@@ -159,7 +159,7 @@ class TrainingRun:
         )
 
     def _real_variety(self) -> float:
-        """Of training faces; of others where nothing about those may be told."""
+        """Return the pixel variation of training faces. A private run uses held-out faces, so that nothing leaks."""
         if not self.config.privacy.active:
             return variety(self.training.images[:VARIETY_IMAGES])
         if not self.heldout_images:
@@ -188,7 +188,7 @@ class TrainingRun:
         (self.folder / STATS_FILE).write_text("".join(json.dumps(row) + "\n" for row in rows))
 
     def _check_data(self) -> None:
-        """Refuse to go on with other data than the run was started on."""
+        """Raise `ConfigError` if the data set differs from the one with which the run was started."""
         known = read_document(self.folder / DATASET_FILE) or {}
         expected, got = differences(known, self._dataset_facts())
         if expected:
@@ -241,7 +241,7 @@ class TrainingRun:
         return self._finish()
 
     def close(self) -> None:
-        """End the event files."""
+        """Close the TensorBoard event files."""
         if self._events is not None:
             self._events.close()
 
@@ -306,12 +306,12 @@ class TrainingRun:
 
     @property
     def images_per_second(self) -> float:
-        """Mean speed of this invocation so far."""
+        """The mean training speed since this process started or resumed the run."""
         seconds = sum(duration for _, duration in self._rates)
         return sum(images for images, _ in self._rates) / seconds if seconds > 0 else 0.0
 
     def _start_facts(self) -> dict[str, object]:
-        """The trained weights that the run began with; empty if they were random."""
+        """Return the hashes of the weights that the run started from. The result is empty for random weights."""
         facts = {"start_sha256": self.config.start_sha256, "start_parts": self.config.start_parts}
         return {name: value for name, value in facts.items() if value}
 
@@ -355,7 +355,7 @@ class TrainingRun:
 
 
 def read_stats(folder: Path) -> list[dict[str, float]]:
-    """The rows of a run's `stats.jsonl`."""
+    """Return the rows of a run's `stats.jsonl`."""
     path = folder / STATS_FILE
     if not path.exists():
         return []

@@ -1,9 +1,9 @@
-"""The weights that a run begins with when they are not random ones.
+"""Load the pretrained weights that a new run starts from (`facechain train --from`).
 
-A generator file gives its generator, and the discriminator begins anew. The folder of a run gives both networks and the
-average as they were at its newest checkpoint, but neither optimiser, schedule nor count of images. Of several generators that
-were trained on from each other, the mean is mostly better than each of them (Wortsman et al. 2022): what each took from its own
-last batches cancels out.
+A generator file provides only the generator, and the discriminator starts from random weights. A run folder
+provides both networks and the weight average of its newest checkpoint, but no optimiser state or schedule.
+Several generators that were fine-tuned from each other can be averaged. Their mean is usually better than
+each of them, because the noise of their last batches cancels out (Wortsman et al. 2022).
 """
 
 from __future__ import annotations
@@ -35,28 +35,28 @@ DATASET_FILE = "dataset.json"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Trained weights to go on from."""
+    """The pretrained weights that a new run starts from."""
 
     generator: LoadedGenerator
-    """The averaged one."""
+    """The generator with the moving average of the weights."""
     state: Mapping[str, object] | None
-    """Training state of the same moment, if it is known."""
+    """The training state of the same checkpoint, if there is one."""
     parts: str = ""
-    """Hashes of the files whose mean `generator` is, as `TrainingConfig.start_parts` names them; empty: it is one file's."""
+    """Space-separated hashes of the files that were averaged into `generator`. Empty if it comes from one file."""
     folders: tuple[Path, ...] = ()
-    """Where the weights came from; records there may say what they were trained on."""
+    """The folders that the weights came from. Their records may name the data set that they were trained on."""
 
     @property
     def sha256(self) -> str:
-        """As `TrainingConfig.start_sha256` names these weights."""
+        """The hash that identifies these weights in `TrainingConfig.start_sha256`."""
         return hash_of_parts(self.parts) if self.parts else self.generator.digest.hex()
 
     def of(self, config: TrainingConfig) -> TrainingConfig:
-        """`config`, beginning with these weights."""
+        """Return `config` with these weights recorded as its starting point."""
         return replace(config, start_sha256=self.sha256, start_parts=self.parts)
 
     def check_public(self, private_digest: str) -> None:
-        """Refuse weights whose records name the private data set. Overlap with another data set cannot be detected.
+        """Reject weights that were trained on the private data set. Overlap with another data set cannot be detected.
 
         Raises:
             PrivacyError: they were trained on it.
@@ -71,10 +71,10 @@ class Start:
                 )
 
     def check(self, config: TrainingConfig) -> None:
-        """Refuse a configuration that these weights do not fit, or that names others.
+        """Check that `config` names these weights and has the same architecture.
 
         Raises:
-            ConfigError: see above.
+            ConfigError: it names other weights, or its networks have another shape.
         """
         if config.start_sha256 != self.sha256:
             raise ConfigError("start_sha256", expected=self.sha256, got=config.start_sha256 or "none")
@@ -95,7 +95,7 @@ class Start:
 
 
 def open_start(*names: str) -> Start:
-    """Weights of a generator file, of a run folder, or of the `embedded` generator; of several, the generators' mean.
+    """Load starting weights from a generator file, a run folder or `embedded`. Several generators are averaged.
 
     Raises:
         CheckpointError: there are none, or they are damaged.

@@ -1,4 +1,4 @@
-"""The training step.
+"""One step of adversarial training, in the base class of all trainers.
 
 Every random choice of step *k* is drawn from (seed, k), so a run that was killed and resumed
 takes exactly the steps an uninterrupted one takes.
@@ -32,12 +32,12 @@ Network = Callable[[Tensor], Tensor]
 
 MOMENTS = ("d_loss", "g_loss", "d_real", "d_fake", "penalty")
 MOMENT_MAX = 1e4
-"""Scores and losses of a run that works stay far below."""
+"""A mean loss or score above this counts as divergence. Healthy runs stay far below it."""
 FLIPPED = 0.5
 
 
 class Trainer:
-    """Both networks, their optimisers, the average, and one step of training.
+    """Holds both networks, their optimisers and the generator's weight average, and runs training steps.
 
     Args:
         config: decides the weights.
@@ -103,7 +103,7 @@ class Trainer:
         return torch.compile(self.generator), torch.compile(self.discriminator)
 
     def start_from(self, start: Start | None) -> None:
-        """Take the trained weights that the configuration names, if it does, before the first step.
+        """Load the starting weights, if the configuration names any, before the first step.
 
         Raises:
             ConfigError: they are missing, others, or do not fit.
@@ -130,20 +130,20 @@ class Trainer:
 
     @property
     def images_seen(self) -> int:
-        """Real images shown so far."""
+        """The number of real images shown so far, counting repetitions."""
         return self.step * self.config.batch
 
     @property
     def last_step(self) -> int:
-        """Steps after which the run is over."""
+        """The step at which training ends."""
         return self.config.steps
 
     def privacy_facts(self) -> dict[str, object]:
-        """What the training record says about privacy."""
+        """Return the privacy details for the training record."""
         return {"privacy": "none"}
 
     def run_step(self) -> None:
-        """One update of the discriminator and one of the generator."""
+        """Run one update of the discriminator and one of the generator."""
         config = self.config
         self._settings = settings_at(config, self.images_seen)
         _apply(self._settings, self._g_adam, share=config.optimizer.generator_share)
@@ -174,7 +174,7 @@ class Trainer:
         return shifted(real, moves, reach=self.config.shift)
 
     def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        """Both updates from one pass: the generator learns from the discriminator as it was before this step."""
+        """Update both networks from one discriminator pass. The generator's gradient uses the weights from before it."""
         points = fake.detach().requires_grad_()
         on_real, on_fake = self._pass_discriminator(real, points, noise)
         if points.grad is None:
@@ -190,10 +190,12 @@ class Trainer:
         self._pass_discriminator(real, fake, noise)
 
     def _pass_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> tuple[Tensor, Tensor]:
-        """Returns the scores that it was updated by; leaves its gradient at `fake` if that wants one."""
+        """Update the discriminator and return its (real, fake) scores. This also fills `fake.grad` if it requires one."""
         loss_config = self.config.loss
         with self.device.autocast():
-            if self.config.discriminator.family is Family.PERCEPTUAL:  # whose normalisation would mix them
+            if (
+                self.config.discriminator.family is Family.PERCEPTUAL
+            ):  # its batch norm would mix real and fake
                 on_real, on_fake = self._score(real), self._score(fake)
             else:
                 on_real, on_fake = self._score(torch.cat([real, fake])).chunk(2)
@@ -251,7 +253,7 @@ class Trainer:
         return self._order[start : start + self.config.batch][self._share]
 
     def take_moments(self) -> dict[str, float]:
-        """Means since the last call, over all processes.
+        """Return the mean losses and scores since the last call, over all processes, and reset them.
 
         Raises:
             TrainingDivergedError: one of them is not finite, or beyond `MOMENT_MAX`.
@@ -273,7 +275,7 @@ class Trainer:
         return values
 
     def state(self) -> dict[str, object]:
-        """Everything a resumed run needs: tensors and plain values."""
+        """Return the training state that is needed to resume, as tensors and plain values."""
         return {
             "config": to_json(self.config),
             "step": self.step,
@@ -303,7 +305,7 @@ class Trainer:
 
 
 def shifted(images: Tensor, by: Tensor, *, reach: int) -> Tensor:
-    """Images (N, C, R, R), each moved by (row, column) - `reach` pixels; their edges are repeated."""
+    """Shift each image of (N, C, R, R) by its (row, column) in `by` minus `reach`, repeating the edge pixels."""
     side = images.shape[-1]
     padded = functional.pad(images, (reach,) * 4, mode="replicate")
     moved = [
@@ -319,6 +321,6 @@ def _apply(settings: Settings, adam: torch.optim.Adam, *, share: float = 1.0) ->
 
 
 def derive(seed: int, purpose: str, counter: int) -> int:
-    """Seed of one purpose in one step, from the public seed of the run."""
+    """Derive the seed for one purpose and one step or epoch (`counter`) from the run's public seed."""
     digest = hashlib.sha256(f"facechain/train/{purpose}/{seed}/{counter}".encode()).digest()
     return int.from_bytes(digest[:8], "big") >> 1

@@ -1,1 +1,1 @@
-"""Differentially private training: the step, its clipping, its secret noise, and what it costs."""
+"""Differentially private training: DP-SGD, private adaptation, their secret randomness and the privacy accounting."""

@@ -1,4 +1,4 @@
-"""What a private training costs: Opacus' accountants for the Poisson-sampled Gaussian mechanism.
+"""Compute the privacy cost ε of training, with Opacus's accountants for the Poisson-sampled Gaussian mechanism.
 
 The PRV accountant's upper bound counts; the RDP accountant, which is never tighter, cross-checks it. A single
 release without sampling has an exact formula, which Opacus has too. This module has no privacy analysis of its own.
@@ -26,24 +26,24 @@ from ...model.config import MAX_NOISE, PrivacyConfig
 ACCOUNTANT = f"opacus {opacus.__version__} PRV, upper bound"
 ANALYTIC_ACCOUNTANT = "analytic Gaussian mechanism (Balle and Wang 2018)"
 ANALYTIC_DIGITS = 4
-"""Its noise and its ε are rounded up to this many decimals."""
+"""Number of decimals to which the noise multiplier and ε of a single release are rounded up."""
 LEAST_NOISE = 0.01
-"""Too little for any budget that a configuration allows."""
+"""Lower end of the search for a noise multiplier. It is too small for any permitted budget."""
 MAX_SAMPLE_RATE = 0.5
-"""Poisson sampling amplifies little beyond, and small data sets should be refused rather than flattered."""
+"""Highest Poisson sampling rate. Above it, sampling adds little privacy, so the data set is rejected as too small."""
 EPSILON_ERROR = 0.01
 """Precision of the PRV accountant; contained in its upper bound."""
 RDP_LOOSENESS = 0.7
-"""The noise that the PRV accountant asks for is between so much of what RDP asks for and all of it."""
+"""The PRV accountant's noise multiplier is searched between this share of the RDP accountant's and all of it."""
 NOISE_HALVINGS = 6
-"""Halvings of that interval: the noise is at most half a percent above the least."""
+"""Number of bisection steps in the search for the noise multiplier. The result is at most 0.5% above the minimum."""
 DISAGREEMENT = 0.02
 """Relative slack when the two accountants are compared."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mechanism:
-    """One step: each record is in with probability `sample_rate`, then Gaussian noise is added."""
+    """The parameters of one DP-SGD step: each record is sampled with `sample_rate`, then Gaussian noise is added."""
 
     noise_multiplier: float
     sample_rate: float
@@ -52,14 +52,14 @@ class Mechanism:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Spending:
-    """ε after a number of steps, by both accountants."""
+    """The ε spent after a number of steps, according to the PRV and the RDP accountant."""
 
     prv: float
     rdp: float
 
 
 def sample_rate(*, batch: int, records: int) -> float:
-    """Probability of one record to be in a step whose expected size is `batch`.
+    """Return the probability with which each record is sampled, for an expected batch size of `batch`.
 
     Raises:
         PrivacyError: the data set is too small for this batch.
@@ -75,7 +75,7 @@ def sample_rate(*, batch: int, records: int) -> float:
 
 
 def check_delta(delta: float, *, records: int) -> None:
-    """Refuse a δ with which giving away one whole record would count as private."""
+    """Raise `PrivacyError` if δ ≥ 1 / `records`, because publishing a whole record would then count as private."""
     if delta * records >= 1:
         raise PrivacyError(
             "privacy.delta", expected=f"below 1/{records}, the number of records", got=f"{delta:g}"
@@ -84,7 +84,7 @@ def check_delta(delta: float, *, records: int) -> None:
 
 @cache
 def spending(mechanism: Mechanism, steps: int) -> Spending:
-    """ε of `steps` steps at the mechanism's δ.
+    """Return the ε that `steps` steps spend at the mechanism's δ.
 
     Raises:
         PrivacyError: the tight accountant gives more than the loose one, so one of them is wrong.
@@ -105,7 +105,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
 
 
 def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
-    """Noise multiplier with which `steps` steps just stay within the budget.
+    """Return the smallest noise multiplier with which `steps` steps stay within the budget.
 
     Raises:
         PrivacyError: no noise is enough.
@@ -151,7 +151,7 @@ def single_release_noise(*, epsilon: float, delta: float) -> float:
 
 
 def single_release_epsilon(*, noise_multiplier: float, delta: float) -> float:
-    """Return the ε of one release of a sum with Gaussian noise of so many times its sensitivity."""
+    """Return the ε of releasing one sum with Gaussian noise of `noise_multiplier` times its sensitivity."""
     if delta_eps_mu(eps=0.0, mu=1 / noise_multiplier) <= delta:
         return 0.0
     return _rounded_up(eps_from_mu(mu=1 / noise_multiplier, delta=delta))
@@ -163,14 +163,14 @@ def _rounded_up(value: float) -> float:
 
 @contextmanager
 def _undisturbed() -> Iterator[None]:
-    """Without what the accountants say about steps on their way: log(0) for densities that are 0, a loose RDP order."""
+    """Suppress the accountants' harmless warnings about log(0) and about a loose RDP order."""
     with np.errstate(divide="ignore", over="ignore"), warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="Optimal order is the")
         yield
 
 
 def steps_within(mechanism: Mechanism, *, epsilon: float, at_most: int) -> int:
-    """Largest number of steps up to `at_most` whose ε does not exceed the budget."""
+    """Return the largest number of steps up to `at_most` whose ε does not exceed the budget."""
     if spending(mechanism, at_most).prv <= epsilon:
         return at_most
     within, beyond = 0, at_most

@@ -56,7 +56,7 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         )
 
     def _weights(self) -> tuple[Tensor, int]:
-        """A person counts once, with the mean over their images."""
+        """Weight the images so that each protected record, such as a person, contributes the mean of its images once."""
         weights = torch.zeros(len(self._images), dtype=torch.float64)
         for images in self._records:
             weights[torch.from_numpy(images)] = 1 / len(images)
@@ -67,7 +67,7 @@ class PrivateAdaptingTrainer(AdaptingTrainer):
         return sums + noise * self.config.privacy.noise_multiplier * SENSITIVITY
 
     def privacy_facts(self) -> dict[str, object]:
-        """What the one release of the sums costs, for the training record."""
+        """Return the privacy parameters and the ε of the noisy sums, for the training record."""
         privacy = self.config.privacy
         return {
             "privacy": f"feature moments with noise, per {privacy.unit}",

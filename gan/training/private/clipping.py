@@ -1,10 +1,12 @@
-"""The sum of gradients of single images, each clipped, without ever holding the gradient of a single image.
+"""Sum clipped per-image gradients for DP-SGD without materialising the gradient of any single image.
 
-An image's gradient of a layer's weights is the product of what the layer got and the gradient of what it gave. So one
-backward pass to the layers' outputs is enough: norms come from those two, by Gram matrices where these are smaller
-than the weights ("ghost norms", arXiv 2110.05679), and the clipped sum is one weight gradient with scaled outputs
-("book-keeping", arXiv 2210.00038). Opacus has no such norms for convolutions: its ghost clipping takes longer than its
-hooks there, and both take longer than this. Owns neither sampling nor noise.
+An image's gradient of a layer's weights is the product of the layer's input and its output gradient, so one
+backward pass to the layers' outputs is enough. The norms come from those two tensors, through Gram matrices
+where these are smaller than the weights ("ghost norms", arXiv 2110.05679). The clipped sum is then one weight
+gradient with scaled output gradients ("book-keeping", arXiv 2210.00038).
+
+Opacus has no ghost norms for convolutions. Its ghost clipping is slower than its hooks there, and both are
+slower than this. Sampling and noise are in `step`.
 """
 
 from __future__ import annotations
@@ -21,22 +23,22 @@ from torch.nn.grad import conv2d_weight
 from ...errors import ConfigError
 
 STABLE: Final = 1e-6
-"""Added to norms, as Opacus does, so that a gradient of nothing is not divided by nothing."""
+"""Added to gradient norms, as in Opacus, to avoid dividing by zero."""
 
 Loss = Callable[[Tensor], Tensor]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Use:
-    """One layer's part in a pass over N images."""
+    """One layer's input and output gradient, recorded during a pass over N images."""
 
     layer: nn.Conv2d | nn.Linear
     inputs: Tensor
     gradient: Tensor
-    """Of the loss, for what the layer gave."""
+    """The gradient of the loss with respect to the layer's output."""
 
     def squared_norms(self) -> Tensor:
-        """(N,) float64: squared norm of each image's gradient of the layer's parameters."""
+        """Return the squared norm of each image's gradient for this layer's parameters, as float64 (N,)."""
         if isinstance(self.layer, nn.Linear):
             length = self.inputs.double().square().sum(1) + float(self.layer.bias is not None)
             return self.gradient.double().square().sum(1) * length
@@ -54,7 +56,7 @@ class _Use:
         return squares
 
     def scaled_sum(self, factors: Tensor) -> list[Tensor]:
-        """Gradients of weight and bias, each image's multiplied by its factor."""
+        """Return the gradients of weight and bias, summed over the images with one factor for each image."""
         layer = self.layer
         gradient = self.gradient * factors.view(-1, *[1] * (self.gradient.dim() - 1))
         if isinstance(layer, nn.Linear):
@@ -87,7 +89,7 @@ def clipped_sum(network: nn.Module, images: Tensor, loss: Loss, *, clip: float) 
 
 
 def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_Use]:
-    """Forward, and backward to the outputs of the layers; no gradient of a weight is computed."""
+    """Run the network and record each layer's input and output gradient, without computing weight gradients."""
     seen: list[tuple[nn.Module, Tensor, Tensor]] = []
 
     def note(layer: nn.Module, got: tuple[Tensor, ...], gave: Tensor) -> None:
@@ -123,11 +125,12 @@ def _is_known(layer: nn.Module) -> bool:
 
 
 def _weight_gradient(layer: nn.Conv2d, inputs: Tensor, gradient: Tensor) -> Tensor:
-    """Gradient of the weights, by what the layer got and the gradient of what it gave."""
+    """Return a convolution's weight gradient, given its input and its output gradient."""
     stride, padding = layer.stride, _padding(layer)
     if layer.kernel_size == (1, 1) and not any(padding):
-        # Such a layer skips places. Left to oneDNN, that writes past a buffer when channels come last and are fewer
-        # than 8 or 16: the sum is wrong, or the process crashes or hangs (oneDNN issue 6035; torch 2.14 has it).
+        # Subsample the input instead of using a stride. With channels-last tensors of fewer than 8 or 16
+        # channels, oneDNN writes past a buffer: the sum is wrong, or the process crashes or hangs (oneDNN
+        # issue 6035; torch 2.14 has it).
         inputs, stride = inputs[..., :: stride[0], :: stride[1]], (1, 1)
     found: Tensor = conv2d_weight(  # type: ignore[no-untyped-call]
         inputs, layer.weight.shape, gradient, stride, padding, layer.dilation
@@ -136,11 +139,11 @@ def _weight_gradient(layer: nn.Conv2d, inputs: Tensor, gradient: Tensor) -> Tens
 
 
 def _padding(layer: nn.Conv2d) -> tuple[int, ...]:
-    """Numbers; `_is_known` refuses words."""
+    """Return the layer's padding as integers. Layers with a string such as "same" were rejected earlier."""
     return tuple(int(number) for number in layer.padding)
 
 
 def _gram(columns: Tensor) -> Tensor:
-    """(N, C, T) to (N, T, T) float64: products of all pairs of columns."""
+    """Return the float64 Gram matrices (N, T, T) of the columns of (N, C, T)."""
     exact = columns.double()
     return torch.bmm(exact.transpose(1, 2), exact)

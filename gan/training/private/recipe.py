@@ -1,6 +1,6 @@
-"""What a preset must become before it can be trained privately, and what it then is told to spend.
+"""Adjust a training configuration so that it can be trained with differential privacy.
 
-Imports nothing of Opacus: a dry run needs the recipe only.
+This module does not import Opacus, because a dry run needs only the adjusted configuration.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ...model.config import Family, LossConfig, LossKind, TrainingConfig
 
 
 def private_recipe(config: TrainingConfig) -> TrainingConfig:
-    """`config` with what private training cannot have switched off; `changes` says what that is.
+    """Return `config` without the features that private training cannot support. `changes` describes them.
 
     Raises:
         ConfigError: the discriminator's layers have no gradients per image, or DP-SGD starts from trained weights.
@@ -40,7 +40,7 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
 
 
 def changes(before: TrainingConfig) -> tuple[str, ...]:
-    """What `private_recipe` changes in a configuration, for people."""
+    """Return a sentence for the user about each change that `private_recipe` makes to a configuration."""
     found = []
     if before.loss.kind is not LossKind.BCE and not before.adapt:
         found.append(

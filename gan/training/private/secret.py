@@ -1,9 +1,9 @@
-"""The secret of a private run: who is in which step, and the noise, as functions of (secret, step).
+"""Derive a private run's sampling and noise from a secret key and the step number.
 
-Differential privacy holds against those who do not know this randomness, so it comes from a key that the
-operating system draws, never from the public seed, and never goes into a checkpoint. PyTorch's generator for the
-CPU would not do, since its seed has 32 effective bits. Repeating a step after a kill repeats its draws, so it
-spends nothing anew. The key is removed when the run is over.
+Differential privacy holds only against attackers who do not know this randomness. So the key comes from the
+operating system, not from the public seed, and is never stored in a checkpoint. PyTorch's CPU generator is
+unsuitable, because its seed has only 32 effective bits. A step that is repeated after a crash repeats its
+draws, so it costs no further privacy. The key is deleted when the run ends.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ KEY_FILE = "noise.key"
 SALT_FILE = "dataset.salt"
 KEY_BYTES = 32
 SUMMED = 4
-"""Gaussians per value of noise: what is known of the rounding of one tells too much (arXiv 2107.10138)."""
+"""Number of Gaussian samples summed per noise value, against floating-point attacks on one (arXiv 2107.10138)."""
 UNIT_BITS = 53
 _NONCE = bytes(16)
 _COMMITMENT = b"facechain/dataset-commitment/v1"
@@ -38,23 +38,23 @@ _COMMITMENT = b"facechain/dataset-commitment/v1"
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class Secret:
-    """A 32-byte key and what is drawn from it."""
+    """A private run's 32-byte key, from which its sampling and noise are derived."""
 
     key: bytes
 
     def words(self, purpose: str, step: int, count: int) -> NDArray[np.uint64]:
-        """(count,) uniform 64-bit words of one purpose and step."""
+        """Return `count` pseudorandom 64-bit integers, determined by the key, `purpose` and `step`."""
         derived = hmac.digest(self.key, f"facechain/private/{purpose}/{step}".encode(), "sha256")
         stream = Cipher(ChaCha20(derived, _NONCE), mode=None).encryptor().update(bytes(8 * count))
         return np.frombuffer(stream, dtype="<u8").astype(np.uint64, copy=False)
 
     def sample(self, step: int, *, records: int, rate: float) -> NDArray[np.int64]:
-        """Numbers of the records in a step, each with probability `rate` on its own, ascending."""
+        """Return the indices of a step's records. Each is included independently with probability `rate`."""
         threshold = np.uint64(min(int(rate * 2.0**64), 2**64 - 1))
         return np.flatnonzero(self.words("sample", step, records) < threshold)
 
     def noise(self, step: int, count: int) -> Tensor:
-        """(count,) float64 standard normal values."""
+        """Return a step's noise: `count` standard normal values in float64."""
         half = -(-count // 2)
         words = self.words("noise", step, 2 * SUMMED * half) >> np.uint64(64 - UNIT_BITS)
         units = (torch.from_numpy(words.astype(np.float64)) + 0.5).mul_(2.0**-UNIT_BITS)
@@ -67,15 +67,15 @@ class Secret:
 
     @property
     def fingerprint(self) -> str:
-        """Tells one key from another and nothing about it."""
+        """A value that identifies the key without revealing it."""
         return hmac.digest(self.key, b"facechain/private/fingerprint", "sha256").hex()
 
 
 def require_secret(secret: Secret | None) -> Secret:
-    """Return the secret of a run that still has to draw from it.
+    """Return `secret`, which the next step of a private run needs.
 
     Raises:
-        PrivacyError: it is gone.
+        PrivacyError: it is None, because the key file is missing.
     """
     if secret is None:
         raise PrivacyError(
@@ -88,13 +88,13 @@ def require_secret(secret: Secret | None) -> Secret:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SecretFolder:
-    """RUN/secret: for the operator's eyes; no command copies, stores or submits it."""
+    """The folder RUN/secret, with the noise key and the data set's salt. No command copies or submits it."""
 
     path: Path
 
     @classmethod
     def of(cls, run: Path) -> Self:
-        """The folder of a run, whether or not it exists."""
+        """Return the secret folder of a run, whether or not it exists."""
         return cls(path=run / FOLDER)
 
     def create(self) -> Secret:
@@ -105,20 +105,20 @@ class SecretFolder:
         return Secret(key=(self.path / KEY_FILE).read_bytes())
 
     def read(self) -> Secret | None:
-        """The run's key; None when the run is over or somebody removed it."""
+        """Return the run's key, or None if the run has ended or the key file was deleted."""
         path = self.path / KEY_FILE
         return Secret(key=path.read_bytes()) if path.exists() else None
 
     def commit(self, digest: str) -> bytes:
-        """Salted commitment to a data set's hex digest.
+        """Return a salted commitment to a data set's hex digest.
 
-        The digest itself would let whoever has all records but one find out which one is missing.
+        With the plain digest, an attacker who has all records but one could confirm a guess of the last.
         """
         salt = (self.path / SALT_FILE).read_bytes()
         return hashlib.sha256(_COMMITMENT + salt + bytes.fromhex(digest)).digest()
 
     def end(self) -> None:
-        """Remove the key: nothing needs it any more, and who has it can take the noise off."""
+        """Delete the key at the end of the run, because anyone who has it could subtract the noise."""
         (self.path / KEY_FILE).unlink(missing_ok=True)
 
     def _write(self, name: str, data: bytes) -> None:

@@ -35,15 +35,15 @@ from .recipe import check_recipe
 from .secret import UNIT_BITS, Secret, SecretFolder, require_secret
 
 CHUNK: Final = 64
-"""Images that are clipped at a time: what each layer of the discriminator gets is held for so many."""
+"""Number of images whose gradients are clipped at a time. This bounds the memory for the layers' inputs."""
 PUBLIC_MOMENTS: Final = ("g_loss", "d_fake")
-"""Means over generated images; the others are of real ones and stay unknown."""
+"""The statistics that may be logged, because they are computed from generated images only."""
 
 Indices = NDArray[np.int64]
 
 
 def settle(config: TrainingConfig, training: FaceSet) -> TrainingConfig:
-    """`config` with the noise filled in, where it was left to the length of the run.
+    """Return `config` with the smallest noise multiplier that meets the budget, unless it already sets one.
 
     Raises:
         PrivacyError: too few records, unnamed people, or a budget that nothing keeps to.
@@ -60,7 +60,7 @@ def settle(config: TrainingConfig, training: FaceSet) -> TrainingConfig:
 
 
 def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
-    """Numbers of the images of each record, people sorted by name.
+    """Group the image indices into the records that privacy protects: single images, or people sorted by name.
 
     Raises:
         PrivacyError: records are people and an image names none.
@@ -106,10 +106,10 @@ def open_secret(folder: Path, *, group: Group, compiled: bool) -> Secret | None:
 
 
 class PrivateTrainer(Trainer):
-    """A trainer that stops before its budget is exceeded.
+    """A trainer that updates the discriminator with DP-SGD, and stops before the privacy budget is exceeded.
 
     Args:
-        config: settled by `settle`.
+        config: a configuration with a noise multiplier, as `settle` returns it.
         faces: the training images with their people.
         device: where to compute.
         secret: what the draws come from; None for a run that is over.
@@ -139,11 +139,11 @@ class PrivateTrainer(Trainer):
 
     @property
     def last_step(self) -> int:
-        """See `Trainer`; the budget may end the run earlier."""
+        """The step at which training ends: that of the schedule, or an earlier one if the privacy budget runs out."""
         return min(self.config.steps, self._allowed)
 
     def run_step(self) -> None:
-        """See `Trainer`.
+        """Run one training step, if the privacy budget allows it.
 
         Raises:
             PrivacyError: the step would exceed the budget, or the run's secret is gone.
@@ -160,19 +160,19 @@ class PrivateTrainer(Trainer):
         return require_secret(self._secret)
 
     def _members(self) -> Indices:
-        """Numbers of the records in this step."""
+        """Return the indices of the records that are sampled in this step."""
         return self._draws().sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
 
     def _words(self, purpose: str) -> NDArray[np.uint64]:
-        """A secret random word for each record in this step, whichever other records are in it."""
+        """Return a secret random integer for each sampled record. It does not depend on which others were sampled."""
         return self._draws().words(purpose, self.step, len(self._records))[self._members()]
 
     def _uniform(self, purpose: str) -> Tensor:
-        """The same as float64 values from 0 up to, but without, 1."""
+        """Return a secret uniform float64 in [0, 1) for each sampled record."""
         return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
 
     def _real_batch(self, draw: torch.Generator) -> Tensor:
-        """Leaves `draw` untouched: the latents come from it next."""
+        """Sample real images with the secret. `draw` is not used, so that the latents do not depend on the sample."""
         members, which = self._members(), self._words("image")
         chosen = [
             self._records[m][int(w % len(self._records[m]))] for m, w in zip(members, which, strict=True)
@@ -186,7 +186,7 @@ class PrivateTrainer(Trainer):
         return batch
 
     def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
-        """Ignores `moves`, which are by position in the batch."""
+        """Shift real images by secret per-record offsets. `moves` is ignored, because it depends on batch positions."""
         reach = self.config.shift
         own = torch.stack([self._uniform("shift-row"), self._uniform("shift-column")], dim=1)
         return shifted(real, (own * (2 * reach + 1)).long(), reach=reach) if len(real) else real
@@ -203,7 +203,7 @@ class PrivateTrainer(Trainer):
         self._fake_steps()
 
     def _private_gradient(self, real: Tensor) -> list[Tensor]:
-        """Clipped, summed and noised gradient of the scores of real images, over the expected batch."""
+        """Return the real images' gradient: clipped, summed, noised and divided by the expected batch size."""
         privacy = self.config.privacy
         weights = list(self.discriminator.parameters())
         noise = self._draws().noise(self.step, sum(weight.numel() for weight in weights))
@@ -219,7 +219,7 @@ class PrivateTrainer(Trainer):
         ]
 
     def _clipped_sums(self, real: Tensor) -> Iterator[list[Tensor]]:
-        """Sums over a few images at a time."""
+        """Yield the sum of the clipped gradients for each chunk of `CHUNK` real images."""
         low = self.config.loss.real_label_low
         targets = (low + (1.0 - low) * self._uniform("label") if low < 1.0 else torch.ones(len(real))).to(
             real
@@ -239,7 +239,7 @@ class PrivateTrainer(Trainer):
         return scores.detach()
 
     def _fake_steps(self) -> None:
-        """Further steps on generated images alone."""
+        """Run the extra discriminator updates that use only generated images."""
         for number in range(self.config.privacy.fake_steps):
             seed = derive(self.config.seed, f"fake-{number}", self.step)
             draw = torch.Generator().manual_seed(seed)
@@ -252,12 +252,12 @@ class PrivateTrainer(Trainer):
             self._d_adam.step()
 
     def take_moments(self) -> dict[str, float]:
-        """Means over generated images only."""
+        """Return the mean statistics since the last call, leaving out those that depend on real images."""
         values = super().take_moments()
         return {name: values[name] for name in PUBLIC_MOMENTS}
 
     def privacy_facts(self) -> dict[str, object]:
-        """What was spent so far, for the training record."""
+        """Return the privacy parameters and the ε spent so far, for the training record."""
         spent = spending(self.mechanism, self.step)
         privacy = self.config.privacy
         return {
@@ -278,13 +278,13 @@ class PrivateTrainer(Trainer):
         }
 
     def state(self) -> dict[str, object]:
-        """See `Trainer`; the secret is not in it, only what tells it from another."""
+        """Return the training state with the accountant's history and the secret's fingerprint, but not the secret."""
         history = [self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]
         fingerprint = "" if self._secret is None else self._secret.fingerprint
         return {**super().state(), "dp_history": [history], "dp_secret": fingerprint, DRAWS: self._drawn}
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """See `Trainer`; refuses another data set's rate and another run's secret."""
+        """Continue from `state`, after checking that its accounting history and secret are this run's."""
         super().restore(state)
         expected = [[self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]]
         if state.get("dp_history") != expected:
