@@ -1,4 +1,4 @@
-"""Errors of marking, and the base that they share with the producer's: each says what is wrong and what to do."""
+"""The errors of reading and marking image files, and the base class that they share with the errors of `gan`."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ USAGE = 3
 REFUSED = 5
 
 GOT_CHARACTERS_MAX = 300
-"""What was got is shown up to here: a file may hold anything."""
+"""An error's `got` text is cut to this length, because it may quote an untrusted file."""
 
 
 class ExplainedError(Exception):
-    """Base of the errors that marking and the producer raise on purpose.
+    """Base class for errors that are shown to the user as a one-line message instead of a traceback.
 
     Args:
-        message: what went wrong, in one line.
-        expected: what would have been right.
-        got: what was there instead.
-        hint: what to do about it.
+        message: what went wrong.
+        expected: the value that would have been accepted.
+        got: the value that was found instead.
+        hint: what the user can do about it.
     """
 
     exit_code = USAGE
-    """What a command that ends with this error tells the shell."""
+    """The exit code of a command that fails with this error."""
 
     def __init__(self, message: str, *, expected: str = "", got: str = "", hint: str = "") -> None:
         super().__init__(message)
@@ -33,7 +33,7 @@ class ExplainedError(Exception):
         return self.diagnostics()
 
     def diagnostics(self) -> str:
-        """One line for people: `message: expected …, got …; hint`."""
+        """Format the error as one line: `message: expected …, got …; hint`, omitting empty parts."""
         pairs = (("expected", self.expected), ("got", self.got))
         comparison = ", ".join(f"{word} {value}" for word, value in pairs if value)
         line = ": ".join(part for part in (self.message, comparison) if part)
@@ -51,28 +51,28 @@ class MissingPackageError(ConfigError):
 
 
 class FileRejected(ExplainedError):
-    """A folder, an archive or a file in one cannot be read."""
+    """A folder, an archive or a file inside either cannot be read."""
 
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
     ) -> None:
-        """`what` names the folder, archive or file."""
+        """Create the error. `what` names the folder, archive or file; `advice` becomes the hint."""
         super().__init__(what, expected=expected or "", got=got or "", hint=advice or "")
 
 
 class MarkError(ExplainedError):
-    """A picture cannot be marked, or what it says of itself cannot be read."""
+    """An image cannot be marked, or its marks cannot be read."""
 
 
 class SigningError(MarkError):
-    """The signing command or the time stamp authority failed, or the library refused to sign."""
+    """Signing a manifest failed in the signing command, the time stamp authority or the C2PA library."""
 
 
 class CertificateError(MarkError):
-    """A certificate, or its key, cannot sign marks."""
+    """A certificate or its private key cannot be used to sign C2PA manifests."""
 
 
 class TargetExistsError(MarkError):
-    """A marked copy would replace another file."""
+    """An output file or folder is already in use, and will not be overwritten."""
 
     exit_code = REFUSED

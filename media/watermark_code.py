@@ -1,10 +1,9 @@
-"""Which registrations a watermark names: the meaning of its 8 bytes.
+"""Defines a watermark's 8-byte code, which links an image to its registration.
 
-Owns the link between a picture that must be finished before it is registered, and a record that has the hash of the
-finished picture. What both know beforehand is the seed of the batch, to which its header commits, and the number of the
-picture, which the record has as its generator index. A generator has them; for other images, `mark` chooses them,
-and a sidecar file keeps count. It needs no pixels, so nodes import it without numpy.
-
+The watermark must be embedded before the image is hashed and registered, so the code uses two values known in
+advance: the commitment to the batch's seed, and the image's number, which its record stores as the generator
+index. A generator already has both. For other images `mark` chooses them and keeps them in a sidecar file.
+This module needs no NumPy, so every node can import it.
 Source: ``docs/protocol.md``, section "Watermarks".
 """
 
@@ -21,55 +20,55 @@ from ..consensus.statement import seed_commitment
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4
-"""The first ones of the commitment to a batch's seed. The other bytes are the generator index, u32."""
+"""A code starts with this many bytes of the batch's seed commitment. The rest is the generator index, as a u32."""
 
 NUMBERING_FILE: Final = "facechain-watermarks.json"
 NUMBERING_FORMAT: Final = "facechain-watermarks-1"
 NUMBERING_BYTES_MAX: Final = 2**28
-"""Two million names of a hundred letters each."""
+"""The largest numbering file that is read: enough for two million names of a hundred characters."""
 NUMBERS: Final = range(2**32)
 
 
 def watermark_code(seed: bytes, index: int) -> bytes:
-    """Return what the watermark of a picture says, from the seed of its batch (32 bytes) and its generator index."""
+    """Return the 8-byte watermark code for a batch's 32-byte seed and an image's generator index."""
     return seed_commitment(seed)[:COMMITMENT_BYTES] + index.to_bytes(CODE_BYTES - COMMITMENT_BYTES, "big")
 
 
 def split_code(code: bytes) -> tuple[bytes, int]:
-    """Return how the commitment begins, and the generator index."""
+    """Split a watermark code into (prefix of the seed commitment, generator index)."""
     return code[:COMMITMENT_BYTES], int.from_bytes(code[COMMITMENT_BYTES:], "big")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Numbering:
-    """The seed and the numbers of pictures that no generator numbered: what `NUMBERING_FILE` holds."""
+    """The content of `NUMBERING_FILE`: the watermark seed and numbers that `mark` assigned to a folder's images."""
 
     seed: bytes
     numbers: Mapping[str, int]
-    """By the path of each picture below the file's folder, with slashes."""
+    """Each image's number, keyed by its path relative to the folder, with `/` as the separator."""
 
     def including(self, names: Iterable[str]) -> Self:
-        """Return the same with numbers for further pictures; those that have one keep it."""
+        """Return a numbering that also has numbers for `names`. Names that already have one keep it."""
         return self.renumbering(name for name in names if name not in self.numbers)
 
     def renumbering(self, names: Iterable[str]) -> Self:
-        """Return the same with numbers that were never given for these images, even if their names had one."""
+        """Return a numbering that gives each of `names` a never-used number, even if it already had one."""
         following = max(self.numbers.values(), default=-1) + 1
         fresh = {name: number for number, name in enumerate(dict.fromkeys(names), following)}
         return type(self)(seed=self.seed, numbers={**self.numbers, **fresh})
 
     def code_of(self, name: str) -> bytes:
-        """Return what the watermark of a picture says."""
+        """Return the watermark code of the image with this path."""
         return watermark_code(self.seed, self.numbers[name])
 
     def encode(self) -> bytes:
-        """Return the file."""
+        """Return the content of `NUMBERING_FILE`."""
         content = {"format": NUMBERING_FORMAT, "seed": self.seed.hex(), "numbers": dict(self.numbers)}
         return json.dumps(content, indent=1).encode()
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read a file; DecodeError when it is not one."""
+        """Parse the content of `NUMBERING_FILE`. Raise DecodeError if it is invalid."""
         try:
             content = json.loads(data)
             seed, numbers = content["seed"], content["numbers"]

@@ -1,7 +1,7 @@
-"""An image reduced to what a viewer shows, and a new file made of only that.
+"""Decodes an image to its visible pixels, and writes a new file that contains only those.
 
-Nothing but pixels passes from the old file to the new one, so no kind of metadata, thumbnail or trailer can be overlooked.
-Orientation and colour profile are applied to the pixels instead.
+Nothing but pixels passes from the old file to the new one, so no kind of metadata, thumbnail or trailer can
+be overlooked. Orientation and colour profile are applied to the pixels instead.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _OPTIONS: Final[dict[Format, dict[str, Any]]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BareImage:
-    """Upright pixels in sRGB with 8 bits a sample. The arrays may be changed in place."""
+    """An image without metadata: upright sRGB pixels, 8 bits per sample. The arrays may be changed in place."""
 
     rgb: Array
     alpha: Array | None
@@ -48,7 +48,7 @@ class BareImage:
     notes: tuple[str, ...]
 
     def encode(self) -> bytes:
-        """Return a file of the format that was read."""
+        """Encode the pixels in the format of the original file."""
         image = Image.fromarray(self.rgb)
         if self.is_grey:
             image = image.convert("L")
@@ -66,10 +66,10 @@ class BareImage:
 
 
 def read_bare(data: bytes) -> BareImage:
-    """Decode a still image. Further images behind a JPEG, such as a second view or a video, are not read.
+    """Decode a still image. Data appended to a JPEG, such as a second view or a video, is ignored.
 
     Raises:
-        ImageRejected: it is no image, is damaged, exceeds a limit, or has several frames or pages.
+        ImageRejected: the file is not an image, is damaged, exceeds a limit, or has several frames or pages.
     """
     with decoding():
         found = check_container(data)
@@ -94,14 +94,14 @@ def read_bare(data: bytes) -> BareImage:
     alpha = None
     if samples.shape[2] == RGBA and samples[..., 3].min() < OPAQUE:
         alpha = samples[..., 3].copy()
-        rgb[alpha == 0] = OPAQUE  # what an editor has erased is often still there
+        rgb[alpha == 0] = OPAQUE  # fully transparent pixels often still hold what an editor erased
     return BareImage(
         rgb=rgb, alpha=alpha, format=found, is_grey=is_grey, is_lossy=is_lossy(data), notes=notes
     )
 
 
 def _to_srgb(rgb: Array, header: Image.Image) -> Array:
-    """Apply the file's ICC profile. It cannot be kept, because its texts may name a device or a person."""
+    """Convert pixels to sRGB with the file's ICC profile, which is dropped because it may name a device or a person."""
     stored = header.info.get("icc_profile")
     if not stored:
         return rgb

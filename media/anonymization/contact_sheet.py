@@ -1,7 +1,7 @@
-"""The contact sheet: a page on which a person checks a folder of results.
+"""Builds the contact sheet, an HTML page on which a person checks anonymised images for missed faces.
 
-It shows the result files themselves and holds no pixels. So it cannot show an original, and a result that is deleted is gone
-from it too.
+The page links to the result files and embeds no pixels. So it cannot show an original, and a deleted result
+disappears from it too.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ one a solid fill. Click an image to see it at full size. Most browsers cannot sh
 
 
 def contact_sheet(images: Mapping[str, Entry]) -> bytes:
-    """Return the page for the results in a folder, by their paths in it. Those without a face come first."""
+    """Return the HTML page for a folder's results, keyed by relative path. Images without a detected face come first."""
     parts = [_HEAD, f"<p>{LIMITS}</p>\n"]
     for title, has_faces in (("No face found", False), ("Faces replaced", True)):
         chosen = [

@@ -1,1 +1,1 @@
-"""Files and archives: their names, and the containers in which images are stored."""
+"""Finds and reads image files in folders and zip archives, and writes files atomically."""

@@ -1,6 +1,6 @@
-"""Reading a zip archive: opening, listing and unpacking it, and what counts as damage.
+"""Opens, lists and unpacks untrusted zip archives, refusing damaged ones and zip bombs.
 
-It reads from a stream that its caller has opened. `nesting` has the limits that archives inside archives share.
+The caller opens the stream. The limits that nested archives share are in `nesting`.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from .file_names import member_paths
 ARCHIVE_SUFFIX: Final = ".zip"
 
 MAX_NESTING: Final = 3
-"""Archives in archives."""
+"""Maximum depth of archives inside archives."""
 
 MAX_NESTED_BYTES: Final = 2**32
 NESTED_MEMORY_BYTES: Final = 2**26
-"""Of archives in archives that are kept in memory; beyond that they go to a temporary file without a name."""
+"""Nested archives are kept in memory up to this total size, and in an anonymous temporary file beyond it."""
 
 ARCHIVE_STARTS: Final = (b"PK\x03\x04", b"PK\x05\x06")
-"""First bytes of a zip archive, and of an empty one."""
+"""The signatures that start a zip archive with members and an empty one."""
 
 ENTRY_BYTES: Final = 256
-"""What the central directory may take for each member that is allowed, on average."""
+"""The central directory may use this many bytes for each permitted member, on average."""
 
 _ENTRY_START: Final = b"PK\x01\x02"
 _LOCAL_HEADER_BYTES: Final = 30
@@ -38,53 +38,52 @@ _NO_OVERLAP: Final = "members that do not overlap"
 _PIECE_BYTES: Final = 2**20
 
 END_RECORD_BYTES: Final = 22 + 65_535 + 20 + 56
-"""Last bytes of a zip archive in which its end record lies, with the longest comment and the 64-bit records."""
+"""A zip archive's end record lies within this many bytes of its end, allowing for the longest comment and ZIP64."""
 
 UNPACK_ERRORS: tuple[type[Exception], ...] = (
     *(BadZipFile, zlib.error, struct.error),
     *(EOFError, OSError, ValueError, RuntimeError),
 )
-"""What the standard library raises for an archive that is damaged, encrypted or packed in an unknown way."""
+"""The exceptions that `zipfile` raises for a damaged or encrypted archive, or an unknown compression method."""
 
-with suppress(ImportError):  # Python can be built without it
+with suppress(ImportError):  # Python can be built without lzma
     from lzma import LZMAError
 
     UNPACK_ERRORS += (LZMAError,)
 
 
 class ArchiveUnreadable(ConsensusError):
-    """An archive or a member cannot be read; says what was expected and what came."""
+    """A zip archive or one of its members is damaged or exceeds a limit."""
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
-        """Name the cause: ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
+        """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
         super().__init__(code, f"expected {expected}, got {got}")
         self.expected = expected
         self.got = got
 
 
 def is_archive_name(path: str) -> bool:
-    """Tell whether a file is called as a zip archive is."""
     return path.lower().endswith(ARCHIVE_SUFFIX)
 
 
 def open_zip(file: IO[bytes], *, max_members: int) -> ZipFile:
-    """Open an archive; ArchiveUnreadable when it is none, or has more members than that."""
+    """Open a zip archive. Raise ArchiveUnreadable if it is damaged or has more than `max_members` members."""
     with _unpacking("a zip archive"):
         file.seek(max(0, file.seek(0, SEEK_END) - END_RECORD_BYTES))
         _check_count(count_members(file.read()), max_members)
         archive = ZipFile(cast("IO[bytes]", _CheckedDirectory(file, max_members)))
     archive.fp = file
-    # Packers that lack the 64-bit records let the number in the end record overflow.
+    # Count again: archivers without ZIP64 support let the count in the end record overflow.
     _check_count(len(archive.infolist()), max_members)
     _check_no_overlap(archive.infolist())
     return archive
 
 
 class _CheckedDirectory:
-    """A file as `ZipFile` sees it while it lists the members.
+    """A file wrapper that enforces the member limit while `ZipFile` reads the central directory.
 
-    `ZipFile` ignores the count in the end record. It reads the central directory in one call and makes an object of each
-    entry, so the entries are counted before that call returns.
+    `ZipFile` ignores the count in the end record. It reads the central directory in one call and creates an
+    object for each entry, so the entries are counted before that call returns.
     """
 
     def __init__(self, file: IO[bytes], max_members: int) -> None:
@@ -117,7 +116,7 @@ class _CheckedDirectory:
 
 
 def _check_no_overlap(members: list[ZipInfo]) -> None:
-    """Refuse members that share their packed bytes, by which a small archive unpacks to any size."""
+    """Refuse members whose compressed data overlaps, a trick that lets a small zip bomb unpack to any size."""
     for first, second in pairwise(sorted(members, key=lambda member: member.header_offset)):
         if first.header_offset + _LOCAL_HEADER_BYTES + first.compress_size > second.header_offset:
             raise ArchiveUnreadable(
@@ -128,10 +127,10 @@ def _check_no_overlap(members: list[ZipInfo]) -> None:
 
 
 def list_members(archive: ZipFile) -> list[tuple[str, ZipInfo]]:
-    """Return each member with its path as people know it; that of a folder ends in `/`.
+    """Return (decoded path, member) for each member of an archive. A folder's path ends in `/`.
 
-    They ascend by the names that the standard library gives them: the digests of data sets and the records of batches
-    stand on that order.
+    Members are sorted by `ZipInfo.filename`, not by the decoded path. Data set digests and the order of a
+    batch's records depend on this order.
     """
     members = archive.infolist()
     return sorted(zip(member_paths(members), members, strict=True), key=lambda pair: pair[1].filename)
@@ -139,15 +138,15 @@ def list_members(archive: ZipFile) -> list[tuple[str, ZipInfo]]:
 
 @contextmanager
 def open_member(archive: ZipFile, member: ZipInfo) -> Iterator[IO[bytes]]:
-    """Unpack a member while it is read; ArchiveUnreadable when that fails."""
+    """Open a member for streaming decompression. Raise ArchiveUnreadable if its data is damaged."""
     with _unpacking("a member that unpacks"), archive.open(member) as file:
         yield file
 
 
 def count_members(end: bytes) -> int:
-    """Return how many members a zip archive says it has, from its last `END_RECORD_BYTES`; 0 when it is none.
+    """Return the member count declared in a zip archive's last `END_RECORD_BYTES`, or 0 if there is no end record.
 
-    It is read before the archive is opened, since opening lists every member.
+    This lets the caller refuse a huge archive before `ZipFile` lists every member.
     """
     at = end.rfind(b"PK\x05\x06")
     if at < 0 or len(end) < at + 22:

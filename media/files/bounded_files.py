@@ -1,6 +1,6 @@
-"""Reading a file up to a limit with memory for what is there, not for what would be allowed.
+"""Reads files up to a size limit, allocating memory only for the bytes that are there.
 
-Owns these calls: a plain `read(limit)` reserves the whole limit before it looks at the file.
+A plain `read(limit)` would allocate the whole limit, however small the file is.
 """
 
 from __future__ import annotations
@@ -12,24 +12,24 @@ PIECE_BYTES: Final = 2**16
 
 
 def read_bounded(file: BinaryIO, max_bytes: int) -> bytes:
-    """Return what an open file holds, at most `max_bytes` + 1 bytes, so that a longer one is noticed."""
+    """Read at most `max_bytes` + 1 bytes from an open file, so that the caller can detect an oversized one."""
     first = min(os.fstat(file.fileno()).st_size, max_bytes) + 1
     data = file.read(first)
     if len(data) < first or len(data) > max_bytes:
         return data
-    # A pipe, or a file that grows.
+    # There is more than the reported size: this is a pipe, or a file that is growing.
     return data + file.read(max_bytes + 1 - len(data))
 
 
 def read_file(path: str, max_bytes: int) -> bytes:
-    """Return what a file holds as `read_bounded` does, in a third of the time when it is small; OSError."""
+    """Read a file by path, like `read_bounded` but three times as fast for small files. May raise OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         room = min(os.fstat(descriptor).st_size, max_bytes) + 1
         data = os.read(descriptor, room)
         if len(data) == room - 1 > 0:
             return data
-        # A network's file system may give less than there is, and some files do not tell their size.
+        # Network file systems may return short reads, and some files do not report their size.
         while len(data) <= max_bytes and (more := os.read(descriptor, max(PIECE_BYTES, room - len(data)))):
             data += more
         return data

@@ -1,9 +1,7 @@
-"""CBOR from untrusted files, decoded with cbor2.
+"""Decodes CBOR (RFC 8949) from untrusted files with cbor2, within safe limits.
 
-Owns the limits. Tags are ignored, so no input makes the decoder compile a pattern, divide huge numbers or build a value
-that contains itself. Memory grows with the size of the input, which the caller limits.
-
-Source: RFC 8949.
+Tags are ignored, so no input can make the decoder compile a regular expression, divide huge numbers or build
+a cyclic value. Memory grows with the size of the input, which the caller limits.
 """
 
 from __future__ import annotations
@@ -15,26 +13,26 @@ from ...consensus.base.errors import DecodeError
 
 DEPTH_MAX: Final = 32
 ANY_KEYS_BYTES_MAX: Final = 2**14
-"""Longer input may have only text and bytes as keys: others can be chosen so that their hashes collide."""
+"""Longer input may use only text and bytes as map keys, because other keys can be crafted to cause hash collisions."""
 
 SIMPLE: Final = {20: False, 21: True}
 """CBOR's simple values for false and true."""
 
 
 class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
-    """Answers cbor2's search for the decoder of any tag with one that returns the tagged item."""
+    """A table of cbor2 tag decoders in which every tag just returns the item that it wraps."""
 
     def __missing__(self, tag: int) -> Callable[[Any, bool], Any]:
         return lambda item, _is_immutable: item
 
 
 def read_cbor(data: bytes) -> Any:
-    """Return the first item of some bytes; maps keep only their text keys. DecodeError when there is no item."""
+    """Decode the first CBOR item, dropping map keys that are not text. Raise DecodeError if it is malformed."""
     return _decode(data, lambda found, _: {key: item for key, item in found.items() if isinstance(key, str)})
 
 
 def read_cose(data: bytes) -> Any:
-    """Return the same with every key of a map, since COSE numbers its headers."""
+    """Decode the first CBOR item and keep all map keys, because COSE headers have integer keys."""
     return _decode(data, None)
 
 

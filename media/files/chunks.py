@@ -1,9 +1,9 @@
-"""The parts of an image file: chunks of PNG and WebP, segments of JPEG, and boxes of AVIF and HEIC.
+"""Parses and builds the chunks of PNG and WebP files, the segments of JPEG and the boxes of AVIF and HEIC.
 
-Owns how they are found and framed. The walkers are lazy, copy nothing and decode no pixel. They check no checksum, and a
-part that the end of the file cuts short is yielded with the content that is there.
-
-Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex B; ISO/IEC 14496-12, section 4.2.
+The parsers are lazy, copy nothing, decode no pixels and verify no checksums. A truncated chunk is yielded
+with the content that is there. Each parser raises DecodeError after `CHUNKS_MAX` chunks.
+Sources: PNG third edition, section 5; RFC 9649, section 2.3; ITU-T T.81, annex B; ISO/IEC 14496-12, section
+4.2.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from ...consensus.base.errors import DecodeError
 
 CHUNKS_MAX: Final = 2**17
-"""Parts that are walked in one file. libpng writes 8 kB of pixel data to a chunk, so this is a gigabyte of them."""
+"""Most chunks parsed in one file. libpng writes 8 kB of pixel data per chunk, so this allows a gigabyte."""
 
 PNG_START: Final = 8
 WEBP_START: Final = 12
@@ -35,26 +35,26 @@ END_OF_IMAGE: Final = b"\xd9"
 
 _WITHOUT_LENGTH: Final = frozenset({b"\x01", b"\xd8", END_OF_IMAGE})
 _MARKER: Final = re.compile(rb"\xff[^\x00\xd0-\xd7\xff]")
-"""Any marker but a stuffed zero, a restart or a fill byte."""
+"""Matches any JPEG marker except a stuffed zero, a restart marker or a fill byte."""
 
 
 class Chunk(NamedTuple):
-    """One part of a file; `data[start:end]` is all of it, with its header, checksum and padding."""
+    """One chunk, segment or box of an image file. `data[start:end]` includes its header, checksum and padding."""
 
     name: bytes
-    """Four letters; in a JPEG, the second byte of the marker."""
+    """The four-letter chunk type, or the second byte of a JPEG marker."""
     start: int
     end: int
-    """Lies beyond the end of a file that was cut short."""
+    """The offset just past the chunk. It exceeds the file's length if the file is truncated."""
     content: memoryview
 
     def begins(self, prefix: bytes) -> bool:
-        """Tell whether the content starts with these bytes."""
+        """Return whether the content starts with `prefix`."""
         return self.content[: len(prefix)] == prefix
 
 
 def png_chunks(data: bytes) -> Iterator[Chunk]:
-    """Yield the chunks of a PNG up to and including IEND; DecodeError after `CHUNKS_MAX`."""
+    """Yield the chunks of a PNG up to and including IEND."""
     view, at = memoryview(data), PNG_START
     for _ in _bounded("PNG chunks"):
         if at + 8 > len(data):
@@ -67,9 +67,9 @@ def png_chunks(data: bytes) -> Iterator[Chunk]:
 
 
 def webp_chunks(data: bytes, start: int = WEBP_START) -> Iterator[Chunk]:
-    """Yield the chunks of a WebP, or from `start` those inside a frame; DecodeError after `CHUNKS_MAX`.
+    """Yield the top-level chunks of a WebP file or, given `start`, the chunks inside an animation frame.
 
-    Bytes after the length that the file's header states are not chunks.
+    Bytes beyond the length stated in the RIFF header are ignored.
     """
     view, at = memoryview(data), start
     stop = min(len(data), 8 + int.from_bytes(data[4:8], "little")) if start == WEBP_START else len(data)
@@ -83,10 +83,10 @@ def webp_chunks(data: bytes, start: int = WEBP_START) -> Iterator[Chunk]:
 
 
 def jpeg_segments(data: bytes) -> Iterator[Chunk]:
-    """Yield the segments of a JPEG's first image, up to and including its end marker; DecodeError after `CHUNKS_MAX`.
+    """Yield the segments of a JPEG's first image, up to and including its end marker.
 
-    The coded data of a scan lies between its `START_OF_SCAN` segment and the next segment. Stray bytes between segments are
-    skipped, as libjpeg does.
+    The entropy-coded data of a scan lies between its `START_OF_SCAN` segment and the next segment. Stray
+    bytes between segments are skipped, as libjpeg does.
     """
     view, at = memoryview(data), 2
     for _ in _bounded("JPEG segments"):
@@ -102,7 +102,7 @@ def jpeg_segments(data: bytes) -> Iterator[Chunk]:
 
 
 def media_boxes(data: bytes, start: int = 0) -> Iterator[Chunk]:
-    """Yield the boxes of an AVIF or HEIC file, or from `start` those inside a box; DecodeError after `CHUNKS_MAX`."""
+    """Yield the top-level boxes of an AVIF or HEIC file or, given `start`, the boxes inside another box."""
     view, at = memoryview(data), start
     for _ in _bounded("boxes"):
         if at + 8 > len(data):
@@ -131,7 +131,7 @@ def webp_chunk(name: bytes, content: bytes) -> bytes:
 
 
 def webp_file(chunks: Iterable[bytes]) -> bytes:
-    """Return the WebP file that consists of these whole chunks."""
+    """Wrap encoded chunks in a RIFF header to make a WebP file."""
     return webp_chunk(b"RIFF", b"WEBP" + b"".join(chunks))
 
 
@@ -141,7 +141,7 @@ def jpeg_segment(name: bytes, content: bytes) -> bytes:
 
 
 def media_box(name: bytes, content: bytes) -> bytes:
-    """Return a box with its length."""
+    """Return an ISO media box with its length and type."""
     return struct.pack(">I", 8 + len(content)) + name + content
 
 

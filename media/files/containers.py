@@ -1,4 +1,4 @@
-"""A folder or a zip archive as one source, in which the archives inside appear as folders."""
+"""Opens a folder or zip archive as a `Source`, presenting any zip archives inside it as subfolders."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ def open_container(
     follow_links: bool = False,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[Source]:
-    """Open a folder or a zip archive with all archives in it; raise `error` when that fails or passes a limit.
+    """Open a folder or zip archive and all archives nested in it. Raise `error` on failure or beyond a limit.
 
-    With `keep_broken`, an archive inside that does not open is a file that cannot be read. For `skip` and
-    `follow_links`, see `FolderSource`.
+    With `keep_broken`, a nested archive that cannot be opened is listed as a file that raises when it is
+    read. For `skip` and `follow_links`, see `FolderSource`.
     """
     with ExitStack() as stack:
         opener = _Opener(path, stack, keep_broken=keep_broken, error=error)
@@ -49,7 +49,7 @@ def open_container(
 
 
 class _Opener:
-    """Opens the archives below one path, within one budget. `stack` closes them."""
+    """Opens the nested archives below one path, within one `NestingBudget`. `stack` closes them."""
 
     def __init__(self, root: Path, stack: ExitStack, *, keep_broken: bool, error: type[FileRejected]) -> None:
         self._root = root
@@ -57,12 +57,13 @@ class _Opener:
         self._keep_broken = keep_broken
         self._error = error
         self._budget = NestingBudget()
-        # One file for the copies of all inner archives: neither memory nor descriptors grow with their number.
+        # All nested archives are copied into one file, so neither memory nor descriptors grow with their
+        # number.
         self._copies = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
         self._lock = threading.Lock()
 
     def open_root(self) -> ZipSource:
-        """Open the path itself as an archive."""
+        """Open the root path as a zip archive."""
         try:
             return self._open_outer(self._root, self._stack.enter_context(self._root.open("rb")))
         except OSError as cause:
@@ -71,7 +72,7 @@ class _Opener:
             raise self._refusal(str(self._root), cause) from cause
 
     def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
-        """Return a source with the archives in it opened; the source itself when it has none."""
+        """Return a source in which nested archives appear as folders, or `source` itself if it has none."""
         names = [name for name in source.names if is_archive_name(name) and not _is_misnamed(source, name)]
         if not names:
             return source
@@ -118,7 +119,7 @@ class _Opener:
         return ZipSource(what, archive, size_bytes=size, error=self._error)
 
     def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
-        """Copy an archive out of another, since a packed stream cannot be searched."""
+        """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
         if source.size_of(name) > MAX_NESTED_BYTES:
             raise self._error(str(what), expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
         with self._lock:
@@ -137,14 +138,14 @@ class _Opener:
 
 
 def _is_misnamed(source: Source, name: str) -> bool:
-    """Tell whether a file with the ending of an archive is an image."""
+    """Return whether a file named `*.zip` is really an image."""
     with suppress(FileRejected):
         return format_of(source.head(name)) is not None
     return False
 
 
 class _Window:
-    """A part of a shared file, as a file of its own. It is written once, then read by any thread."""
+    """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
 
     def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
         self._file = file
@@ -185,7 +186,7 @@ class _Window:
 
 
 class NestedSource:
-    """A source whose archives are folders."""
+    """A `Source` that lists the members of its zip archives as if each archive were a folder."""
 
     def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
         self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}
@@ -202,12 +203,10 @@ class NestedSource:
         self.litter = (*outer.litter, *packed)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`."""
         source, inside = self._place(name)
         return source.read(inside, max_bytes=max_bytes)
 
     def head(self, name: str) -> bytes:
-        """See :class:`Source`."""
         source, inside = self._place(name)
         return source.head(inside)
 
@@ -217,10 +216,9 @@ class NestedSource:
         return self._places[name]
 
     def describe(self, name: str) -> str:
-        """See :class:`Source`."""
         source, inside = self._places.get(name, (None, name))
         return inside if source is None else source.describe(inside)
 
     def is_packed(self, name: str) -> bool:
-        """Tell whether a file lies in an archive in this source."""
+        """Return whether a file is inside one of the nested archives."""
         return self._places[name][1] != name

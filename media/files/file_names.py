@@ -1,7 +1,7 @@
-"""Names of files as people, Windows, macOS and their packers leave them.
+"""Handles the quirks of file names from Windows, macOS and their zip tools.
 
-Owns which files are litter of a system, what a member of a zip archive is called, and when two names mean the same
-file. It looks at names alone: whoever asks has listed the folder or opened the archive.
+It recognises hidden and system files, decodes the names of zip members, and normalises paths for comparison.
+It works on names alone and does no I/O.
 """
 
 from __future__ import annotations
@@ -17,43 +17,44 @@ if TYPE_CHECKING:
     from zipfile import ZipInfo
 
 LITTER_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
-"""Files that systems and viewers leave in folders, lower-case."""
+"""Lower-case names of files that operating systems and image viewers leave in folders."""
 
 LITTER_FOLDERS: Final = frozenset(
     {"__macosx", "$recycle.bin", "recycler", "#recycle", "system volume information", "lost+found", "@eadir"}
 )
-"""Folders that systems make, lower-case: resource forks, deleted files, thumbnails."""
+"""Lower-case names of system folders for resource forks, deleted files and thumbnails."""
 
 UTF_8_NAME: Final = 0x800
-"""Flag of a member whose name is UTF-8; other names are in the code page of whoever packed them."""
+"""The zip flag for a UTF-8 member name. Without it, the name is in the code page of the machine that packed it."""
 
 _UNICODE_PATH: Final = 0x7075
 _WIDE: Final = "[\u3005-\u3007\u3040-\u30ff\u4e00-\u9fff]"
 _JAPANESE: Final = re.compile(f"{_WIDE}{{2}}|(?<![A-Za-z]){_WIDE}(?![A-Za-z])")
-"""Japanese characters side by side, or one without a Latin letter beside it.
+"""Matches two adjacent Japanese characters, or one with no Latin letter next to it.
 
-A European name that is read as Japanese has single ones, each in the place of an accented letter and the next one.
+A European name misread as Japanese has only single ones, each replacing an accented letter and the letter
+after it.
 """
 
 _HAN: Final = "\u4e00-\u9fff"
 _CHINESE: Final = re.compile(f"[{_HAN}]{{2}}")
 _ALONE: Final = re.compile(f"(?<![A-Za-z{_HAN}])[{_HAN}]{{2,}}(?![A-Za-z{_HAN}])")
-"""A Chinese word without a Latin letter beside it: the wider code pages find two characters in `Hélène`."""
+"""Matches a Chinese word with no Latin letter next to it. GBK and Big5 misread `Hélène` as having two characters."""
 
 _CODE_PAGES: Final = (("gb2312", _CHINESE), ("cp932", _JAPANESE), ("gbk", _ALONE), ("cp950", _ALONE))
-"""Encodings of names that are no UTF-8, the narrowest first, each with what one of the names must then hold.
+"""Code pages to try for names that are not UTF-8, narrowest first, each with a pattern that one name must match.
 
-Where one is taken for another, the characters are wrong, but the second byte of none counts as a backslash.
+A wrong guess gives wrong characters, but never turns the second byte of a character into a backslash.
 """
 
 
 def is_litter(path: str) -> bool:
-    """Tell whether a path below a folder is hidden or was made by a system, and not by whoever filled the folder."""
+    """Return whether a relative path is, or is inside, a hidden or system file or folder, such as `Thumbs.db`."""
     return bool(litter_of(path))
 
 
 def litter_of(path: str) -> str:
-    """Return the part of a path down to the file or folder that makes it litter, "" when nothing does."""
+    """Return the path up to its first hidden or system component, or "" if it has none."""
     parts = path.split("/")
     for count, part in enumerate(parts, 1):
         is_hidden = part.startswith(".") and part not in {".", ".."}
@@ -64,13 +65,13 @@ def litter_of(path: str) -> str:
 
 
 def same_name(path: str) -> str:
-    """Return what is equal for two spellings of one path: composed or not, either slash, any letters."""
+    """Normalise a path for comparison, ignoring Unicode composition, slash direction and letter case."""
     plain = unicodedata.normalize("NFC", path).replace("\\", "/").casefold()
     return "/".join(part.strip() for part in plain.split("/") if part not in {"", "."})
 
 
 def member_paths(members: Iterable[ZipInfo]) -> list[str]:
-    """Return the path of each member, in their order, with `/` between folders whatever packed them."""
+    """Return the decoded path of each zip member, in order and with `/` as the separator."""
     listed = list(members)
     codec = _legacy_codec([_stored(member) for member in listed if not _is_marked(member)])
     return [_path(member, codec) for member in listed]
@@ -88,12 +89,12 @@ def _is_marked(member: ZipInfo) -> bool:
 
 
 def _stored(member: ZipInfo) -> bytes:
-    """Return an unmarked name as it is stored; the standard library has read it as code page 437."""
+    """Recover the raw bytes of a name without the UTF-8 flag, which `zipfile` decoded as code page 437."""
     return member.orig_filename.encode("cp437", "replace")
 
 
 def _legacy_codec(names: list[bytes]) -> str:
-    """Return the encoding of an archive's unmarked names: UTF-8, one of East Asian Windows, or the format's own."""
+    """Guess the encoding of member names without the UTF-8 flag: UTF-8, an East Asian code page, or else cp437."""
     for codec, sign in (("utf-8", None), *_CODE_PAGES):
         try:
             read = [name.decode(codec) for name in names]
@@ -105,7 +106,7 @@ def _legacy_codec(names: list[bytes]) -> str:
 
 
 def _unicode_path(member: ZipInfo) -> str | None:
-    """Return the name in the extra field of Info-ZIP (APPNOTE 4.6.9), None without one that belongs to the name."""
+    """Return the name in Info-ZIP's Unicode Path field (APPNOTE 4.6.9), or None if that is absent or stale."""
     extra, at = member.extra, 0
     while at + 4 <= len(extra):
         kind, size = struct.unpack_from("<HH", extra, at)

@@ -22,41 +22,41 @@ from .formats import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
 from .source import HEAD_BYTES, Source, read_path
 
 SHOWN_MAX: Final = 20
-"""Files that a sentence names."""
+"""A message lists at most this many file names."""
 
 NAME_BYTES_MAX: Final = 255
-"""The longest name of a file or folder that common file systems take."""
+"""The longest file or folder name that common file systems accept."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundImage:
-    """An image, or something that was to hold images and cannot be read."""
+    """An image found in the user's paths, or a folder or archive that could not be read, whose `read` raises."""
 
     name: str
-    """For people: its path, with that of the folder or archive in front."""
+    """The path shown in messages, including the enclosing folder or archive."""
     given: Path
-    """The path under which it was found."""
+    """The path that the user gave: the image itself, or the folder or archive that contains it."""
     inside: str = ""
-    """Its path in that folder or archive; empty when it is `given` itself."""
+    """The image's path inside the folder or archive `given`; empty if `given` is the image itself."""
     read: Callable[[], bytes]
-    """Return its bytes, or raise FileRejected. It blocks."""
+    """A blocking function that returns the file's bytes or raises FileRejected."""
 
     @property
     def output_name(self) -> str:
-        """A relative path that stays below any folder to which it is joined."""
+        """The relative path for this image's output file. It cannot escape the output folder."""
         parts = (self.inside or self.given.name).split("/")
         return "/".join(_shortened(part) for part in parts if part not in {"", ".", ".."}) or "image"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeftOut:
-    """The files of a folder or archive that are not handled, by their paths in it."""
+    """The files of one folder or archive that were skipped, as paths relative to it."""
 
     path: Path
     others: tuple[str, ...]
     """Files that are not images."""
     litter: tuple[str, ...]
-    """Hidden files and folders, and those that an operating system made."""
+    """Hidden and system files and folders, such as `.DS_Store`."""
 
 
 @contextmanager
@@ -68,14 +68,14 @@ def open_images(
     on_left_out: Callable[[LeftOut], object] | None = None,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[list[FoundImage]]:
-    """List the images of all paths. They can be read until the block ends.
+    """Yield a list of all images in the given paths. They can be read until the `with` block ends.
 
     Args:
-        paths: folders and zip archives stand for the images in them; any other path is taken for an image.
-        skip: a folder that is not searched, such as the one that a command writes to.
-        follow_links: take a symbolic link in a folder for the file that it leads to.
-        on_left_out: called for each folder or archive that has other files as well.
-        error: the class that `read` raises.
+        paths: folders and zip archives are searched; any other path is treated as an image.
+        skip: a folder that is not searched, such as the command's output folder.
+        follow_links: follow symbolic links to files inside a folder.
+        on_left_out: called for each folder or archive in which files were skipped.
+        error: the exception class that `read` raises.
     """
     with ExitStack() as stack:
         images: list[FoundImage] = []
@@ -108,21 +108,21 @@ def each_image(
     on_left_out: Callable[[LeftOut], object] | None = None,
     error: type[FileRejected] = FileRejected,
 ) -> Iterator[FoundImage]:
-    """Yield what `open_images` lists, with one path open at a time: read each image before asking for the next."""
+    """Yield the images in the given paths, opening one path at a time. Read each image before requesting the next."""
     for path in paths:
         with open_images([path], on_left_out=on_left_out, error=error) as images:
             yield from images
 
 
 def holds_many(path: Path) -> bool:
-    """Tell whether a path leads to a folder or a zip archive. First bytes count more than the ending."""
+    """Return whether a path is a folder or a zip archive. The file's signature outranks its suffix."""
     try:
         if not path.is_file():
             return path.is_dir()
         with path.open("rb") as file:
             head = file.read(HEAD_BYTES)
     except OSError:
-        return False  # reading it reports why
+        return False  # the error is reported when the file is read
     return head.startswith(ARCHIVE_STARTS) or (is_archive_name(path.name) and format_of(head) is None)
 
 
@@ -133,9 +133,9 @@ def split_images(
     beside: frozenset[str] = frozenset(),
     error: type[FileRejected] = FileRejected,
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the names of a source's images and of its other files; raise `error` when it has no image.
+    """Split a source's names into (images, other files). Raise `error` if it has no image.
 
-    Neither has the files `beside`, which the caller reads itself, or the numbering of watermarks.
+    Both lists omit the watermark numbering file and the names in `beside`, which the caller reads itself.
     """
     images: list[str] = []
     others: list[str] = []
@@ -151,15 +151,15 @@ def split_images(
 
 
 def is_image(source: Source, name: str) -> bool:
-    """Tell by the ending of its name, so that a damaged image is noticed, or else by its first bytes."""
+    """Return whether a file has an image's suffix or signature. The suffix suffices, so damaged images get reported."""
     try:
         return splitext(name)[1].lower() in IMAGE_SUFFIXES or format_of(source.head(name)) is not None
     except FileRejected:
-        return True  # it may be one, and reading it reports the problem
+        return True  # it may be an image, and reading it reports the problem
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return names for a sentence: the first ones, and the number of the others."""
+    """Join names for a message, replacing all but the first `SHOWN_MAX` with "and N more"."""
     rest = len(names) - SHOWN_MAX
     return ", ".join(names[:SHOWN_MAX]) + (f" and {rest:,} more" if rest > 0 else "")
 
@@ -175,7 +175,7 @@ def _refuse(error: FileRejected) -> NoReturn:
 
 
 def _shortened(name: str) -> str:
-    """Fit a name from an archive into a file system. It keeps its ending, and a digest keeps long names apart."""
+    """Shorten an overlong name to `NAME_BYTES_MAX`, keeping its suffix and adding a digest so that it stays unique."""
     stored = name.encode(errors="surrogateescape")
     if len(stored) <= NAME_BYTES_MAX:
         return name

@@ -1,4 +1,4 @@
-"""The formats of image files, and how a file's first bytes identify them. Nothing is decoded here."""
+"""Lists the supported image file formats, and identifies a file's format from its first bytes."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ MAX_FILE_BYTES: Final = 192 * 2**20
 """The largest image file that is read."""
 
 BRAND_BYTES: Final = 64
-"""Of an ISO media file: its kind and the first kinds that it is compatible with."""
+"""How many bytes of an ISO media file's `ftyp` box are searched for AVIF and HEIC brands."""
 
 PNG_SIGNATURE: Final = b"\x89PNG\r\n\x1a\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Format:
-    """A format of picture files."""
+    """An image file format."""
 
     name: str
-    """As people call it."""
+    """The name shown to users."""
     decoder: str
-    """As Pillow calls it."""
+    """Pillow's name for the format."""
     media_type: str
     suffixes: frozenset[str]
-    """Endings of file names, lower-case with the dot."""
+    """File name suffixes, in lower case and with the dot."""
     package: str = ""
-    """Import name of what reads it where Pillow does not."""
+    """The module name of the Pillow plugin that decodes the format; empty if none is needed."""
 
 
 PNG: Final = Format(name="PNG", decoder="PNG", media_type="image/png", suffixes=frozenset({".png"}))
@@ -59,16 +59,16 @@ GIF_SUFFIXES: Final = frozenset({".gif"})
 GIF: Final = Format(name="GIF", decoder="GIF", media_type="image/gif", suffixes=GIF_SUFFIXES)
 
 PHOTOGRAPHS: Final = (PNG, WEBP, JPEG, BMP, TIFF, AVIF, HEIC)
-"""Formats of single pictures in full colour."""
+"""The formats for full-colour still images: all except GIF."""
 
 SUFFIXES: Final = frozenset(suffix for item in PHOTOGRAPHS for suffix in item.suffixes)
-"""Endings by which photographs and faces are found."""
+"""The file name suffixes of the formats in `PHOTOGRAPHS`."""
 
 FORMATS: Final = (*PHOTOGRAPHS, GIF)
-"""Formats that can be registered."""
+"""All image formats that can be registered."""
 
 IMAGE_SUFFIXES: Final = SUFFIXES | GIF.suffixes | {".apng"}
-"""Endings of the files that can be registered."""
+"""The file name suffixes of all images that can be registered."""
 
 _SIGNATURES: Final = (
     (PNG_SIGNATURE, PNG),
@@ -80,10 +80,10 @@ _HEIC_BRANDS: Final = frozenset({b"heic", b"heix", b"heim", b"heis", b"hevc", b"
 
 
 def format_of(data: bytes) -> Format | None:
-    """Return the format that a file's first bytes (64 are enough) tell, None when it is no picture."""
+    """Identify a file's format from its first 64 bytes. Return None if it is not a supported image."""
     if data[:4] == b"RIFF" and data[8:12] == b"WEBP":
         return WEBP
-    # Texts begin with these letters, too; a bitmap has the small size of its second header at byte 14.
+    # Text can start with "BM" too, so also require a small DIB header size at byte 14.
     if data[:2] == b"BM" and data[15:18] == bytes(3):
         return BMP
     if data[4:8] == b"ftyp":
@@ -96,7 +96,7 @@ def format_of(data: bytes) -> Format | None:
 
 
 def describe_bytes(data: bytes) -> str:
-    """Return what a file that is no picture is, as far as its first bytes tell."""
+    """Describe a file that is not an image for an error message, for example as "a PDF file"."""
     known = {b"PK\x03\x04": "a zip archive", b"%PDF": "a PDF file", b"\x1f\x8b": "a gzip archive"}
     for prefix, name in known.items():
         if data.startswith(prefix):

@@ -1,8 +1,7 @@
-"""JUMBF, the nested and labelled boxes in which C2PA keeps its manifests.
+"""Parses JUMBF, the format of nested, labelled boxes in which C2PA stores its manifests.
 
-Owns their framing and the limit on compressed boxes. Unlike the walkers of image files it refuses a box that is cut short.
-
-Sources: ISO/IEC 19566-5; ISO/IEC 18181-2 for the box `brob`.
+Unlike the parsers in `chunks`, it refuses a truncated box.
+Sources: ISO/IEC 19566-5; ISO/IEC 18181-2 for the Brotli-compressed box `brob`.
 """
 
 from __future__ import annotations
@@ -17,14 +16,14 @@ SUPERBOX: Final = b"jumb"
 HEADER_BYTES: Final = 8
 LABEL_BYTES_MAX: Final = 1024
 BOXES_MAX: Final = 5000
-"""Side by side in one superbox."""
+"""Most direct children of one superbox."""
 
 _LABEL_AT: Final = HEADER_BYTES + 17
-"""In a superbox: after the header of its description box, a type (16 bytes) and flags (1)."""
+"""Offset of a superbox's label: after the description box's header, its type (16 bytes) and its flags (1 byte)."""
 
 
 def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield type and content of consecutive boxes; DecodeError when they do not fill `content` exactly."""
+    """Yield (type, content) of consecutive boxes. Raise DecodeError unless they fill `content` exactly."""
     end = 0
     for count, box in enumerate(media_boxes(content)):
         if count == BOXES_MAX:
@@ -38,12 +37,12 @@ def boxes(content: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def superboxes(content: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield label and content of the superboxes among consecutive boxes."""
+    """Yield (label, content) of each superbox in a sequence of boxes."""
     return ((label_of(inner), inner) for kind, inner in boxes(content) if kind == SUPERBOX)
 
 
 def label_of(content: bytes) -> str:
-    """Return the label of a superbox with this content; empty without one."""
+    """Return the label in a superbox's content, or "" if it has none."""
     if content[4:HEADER_BYTES] != b"jumd":
         return ""
     end = min(int.from_bytes(content[:4], "big"), _LABEL_AT + LABEL_BYTES_MAX)
@@ -51,12 +50,12 @@ def label_of(content: bytes) -> str:
 
 
 def first_box(content: bytes, kind: bytes) -> bytes | None:
-    """Return the content of the first box of a type, None without one."""
+    """Return the content of the first box of type `kind`, or None."""
     return next((inner for found, inner in boxes(content) if found == kind), None)
 
 
 def decompress(packed: bytes, bytes_max: int) -> bytes:
-    """Return the content of a `brob` box; DecodeError when it is damaged or larger than `bytes_max`."""
+    """Decompress a `brob` box. Raise DecodeError if it is damaged or expands beyond `bytes_max`."""
     import brotli
 
     decompressor = brotli.Decompressor()

@@ -1,7 +1,7 @@
-"""The limits that all archives inside archives share, so that a small file cannot unpack to any size.
+"""Limits the total size of archives nested in archives, to stop zip bombs.
 
-Each limit has a fixed part and a part that grows with the archives on disk. Sizes are those that members declare: the
-standard library never unpacks more than that.
+Each limit has a fixed part and a part that grows with the size of the archives on disk. The sizes that
+members declare can be relied on, because `zipfile` never unpacks more than that.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from .formats import MAX_FILE_BYTES
 
 INNER_BYTES: Final = 2**27
 INNER_BYTES_RATIO: Final = 100
-"""Inner archives together may take `INNER_BYTES`, and this many times the size on disk."""
+"""Nested archives may total `INNER_BYTES` plus this many times the size of the archives on disk."""
 
 CONTENT_BYTES: Final = 2**29
 CONTENT_BYTES_RATIO: Final = 1_032
-"""The same for the files in inner archives. The ratio is the best that deflate reaches in one pass."""
+"""Files in nested archives may total `CONTENT_BYTES` plus this many times the size on disk: deflate's best ratio."""
 
 INNER_FILES: Final = 2**15
 DISK_BYTES_PER_FILE: Final = 16
-"""Inner archives together may hold `INNER_FILES` files, and one more for so many bytes on disk."""
+"""Nested archives may hold `INNER_FILES` files in total, plus one for every this many bytes on disk."""
 
 FILES_PER_ARCHIVE: Final = 8
-"""Opening an archive costs about as much as listing so many files, so it counts as that many."""
+"""Each nested archive counts as this many files, because opening it costs about as much as listing them."""
 
 ADVICE: Final = "if you trust it, unpack it and name the folder"
 
 
 class NestingBudget:
-    """What archives inside archives may still take, below one path that the user named.
+    """Tracks the bytes and files in the nested archives below one path that the user gave.
 
-    Its methods raise ArchiveUnreadable with the code ``archive-bomb`` when a limit is passed.
+    Its methods raise ArchiveUnreadable with the code ``archive-bomb`` when a limit is exceeded.
     """
 
     def __init__(self) -> None:
@@ -44,13 +44,14 @@ class NestingBudget:
         self._files = 0
 
     def add_outer(self, size_bytes: int) -> None:
-        """Raise the limits for an archive that lies on disk."""
+        """Increase the limits in proportion to the size of an archive on disk."""
         self._disk_bytes += size_bytes
 
     def reserve(self, sizes: Iterable[int]) -> None:
-        """Count the inner archives of one archive, before any of them is unpacked.
+        """Charge the archives nested in one archive to the budget, before any of them is unpacked.
 
-        One of more than `MAX_NESTED_BYTES` is refused by itself and never unpacked, so its size does not count.
+        An archive larger than `MAX_NESTED_BYTES` is refused separately and never unpacked, so its size does
+        not count.
         """
         for size in sizes:
             self._inner_bytes += size if size <= MAX_NESTED_BYTES else 0
@@ -60,7 +61,7 @@ class NestingBudget:
         _check(self._files, self._files_max, "files in archives inside archives")
 
     def open_inner(self, file: IO[bytes], *, max_members: int) -> ZipFile:
-        """Open an inner archive as `open_zip` does, and count its files."""
+        """Open a nested archive with `open_zip`, and charge its files to the budget."""
         left = self._files_max - self._files
         try:
             archive = open_zip(file, max_members=min(left, max_members))

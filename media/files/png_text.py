@@ -1,7 +1,6 @@
-"""The text chunks of a PNG: tEXt, zTXt and iTXt, before or after the pixel data.
+"""Reads the text chunks of a PNG (tEXt, zTXt and iTXt), with a limit on how much is decompressed.
 
-Owns their layout, the limit on what is inflated, and ImageMagick's "raw profiles", which hold XMP, EXIF or IPTC in hex.
-
+It also decodes ImageMagick's "raw profiles": text chunks that hold XMP, EXIF or IPTC data in hex.
 Source: PNG third edition, section 11.3.3.
 """
 
@@ -15,23 +14,23 @@ from typing import Final
 from .chunks import Chunk, png_chunks
 
 TEXT_CHUNKS: Final = frozenset({b"tEXt", b"zTXt", b"iTXt", b"comf"})
-"""ComfyUI writes `comf`, in the layout of tEXt, into animations."""
+"""The chunk types that hold text. ComfyUI writes `comf`, laid out like tEXt, into animations."""
 
 INFLATED_BYTES_MAX: Final = 2**24
-"""Of all compressed text in one file together."""
+"""Limit on the total decompressed size of all text chunks in one file."""
 
 RAW_PROFILE: Final = "raw profile type "
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PngText:
-    """One text chunk."""
+    """One text chunk of a PNG."""
 
     keyword: str
     value: bytes
-    """Inflated, but not decoded."""
+    """The text as bytes, after decompression."""
     is_complete: bool
-    """False when the value is only a beginning: the chunk is damaged, or `INFLATED_BYTES_MAX` was reached."""
+    """False if `value` is truncated, because the chunk is damaged or `INFLATED_BYTES_MAX` was reached."""
     chunk: Chunk
 
     @property
@@ -44,12 +43,12 @@ class PngText:
 
     @property
     def profile_type(self) -> str | None:
-        """The kind of raw profile that this is, in lower case (`xmp`, `exif`, `app1`, `iptc`); None for plain text."""
+        """The type of ImageMagick raw profile in this chunk (`xmp`, `exif`, `app1`, `iptc`), or None for plain text."""
         keyword = self.keyword.lower()
         return keyword.removeprefix(RAW_PROFILE) if keyword.startswith(RAW_PROFILE) else None
 
     def profile(self) -> bytes:
-        """Return the bytes of a raw profile, which follow a line with its name and one with its length; empty if damaged."""
+        """Decode the hex of an ImageMagick raw profile, which follows a name line and a length line. Empty if damaged."""
         digits = self.value[1:].split(b"\n", 2)[-1].translate(None, b" \t\r\n\0")
         try:
             return bytes.fromhex(digits.decode("ascii"))
@@ -58,7 +57,7 @@ class PngText:
 
 
 def png_texts(data: bytes) -> Iterator[PngText]:
-    """Yield the text chunks of a PNG in the order of the file; DecodeError when it has too many chunks."""
+    """Yield the text chunks of a PNG in file order. Raise DecodeError if the file has too many chunks."""
     room = INFLATED_BYTES_MAX
     for chunk in png_chunks(data):
         if chunk.name not in TEXT_CHUNKS:
@@ -76,12 +75,12 @@ def png_texts(data: bytes) -> Iterator[PngText]:
 
 
 def _inflate(packed: bytes, room: int) -> tuple[bytes, bool, int]:
-    """Return up to `room` inflated bytes, whether they are all, and how much room the work has used."""
+    """Decompress at most `room` bytes. Return (data, whether it is complete, bytes to charge to the file's limit)."""
     if room <= 0:
         return b"", False, 0
     inflater = zlib.decompressobj()
     try:
         value = inflater.decompress(packed, room)
     except zlib.error:
-        return b"", False, min(room, 1032 * len(packed))  # the most that deflate packs into so many bytes
+        return b"", False, min(room, 1032 * len(packed))  # 1032:1 is deflate's best ratio
     return value, inflater.eof, len(value)

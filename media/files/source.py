@@ -1,7 +1,7 @@
-"""Folders and zip archives of images, read as untrusted input.
+"""Lists and reads the files in folders and zip archives, treating them as untrusted input.
 
-Owns which files there are and how their bytes are read: names stay below the root, links are followed only on request,
-and number and size are bounded. Every source takes `error`, the class that it raises, so that callers can keep their own
+Names cannot escape the root, symbolic links are followed only on request, and the number and size of files
+are limited. Every source takes `error`, the exception class to raise, so that callers can use their own
 hierarchy.
 """
 
@@ -23,49 +23,49 @@ from .file_names import is_litter, litter_of
 from .formats import MAX_FILE_BYTES
 
 FILES_MAX: Final = 2**21
-"""Files in one source: twice the images of the largest batch part."""
+"""Most files in one folder or archive: twice the number of images in the largest batch part."""
 
 NAME_SHOWN_MAX: Final = 300
-"""Characters of a member's name in an error; an archive may say 65,535."""
+"""Error messages cut a zip member's name to this length; an archive may declare 65,535 characters."""
 
 HEAD_BYTES: Final = 64
-"""Of a file, by which its format is known."""
+"""How many bytes are read from the start of a file to identify its format."""
 
 METHODS: Final = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})
-"""Ways of packing that are taken. LZMA would reserve whatever size of dictionary, up to 4 GiB, a member claims."""
+"""The accepted zip compression methods. LZMA would allocate any dictionary size that a member claims, up to 4 GiB."""
 
 _ENCRYPTED: Final = 0x1
 _LEADS_OUT: Final = re.compile(r"^/|^[A-Za-z]:/|(^|/)\.\.(/|$)")
 
 
 class Source(Protocol):
-    """Named bytes."""
+    """A read-only collection of named files, such as a folder or a zip archive."""
 
     @property
     def names(self) -> tuple[str, ...]:
-        """Paths below the root with `/`, ascending."""
+        """The files' paths relative to the root, sorted, with `/` as the separator."""
         ...
 
     @property
     def litter(self) -> tuple[str, ...]:
-        """Hidden and system files and folders, which are not among the names, ascending."""
+        """The hidden and system files and folders that were left out of `names`, sorted."""
         ...
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """Return a file's bytes; FileRejected when it is longer, gone or damaged."""
+        """Return a file's bytes. Raise FileRejected if it is missing, damaged or longer than `max_bytes`."""
         ...
 
     def head(self, name: str) -> bytes:
-        """Return the first bytes of a file; FileRejected when it is gone or damaged."""
+        """Return a file's first `HEAD_BYTES`. Raise FileRejected if it is missing or damaged."""
         ...
 
     def describe(self, name: str) -> str:
-        """Return the name as a person finds it."""
+        """Return a file's full path for messages, including the folder or archive."""
         ...
 
 
 class FolderSource:
-    """A folder and what lies below it."""
+    """A `Source` for the files in a folder and its subfolders."""
 
     def __init__(
         self,
@@ -75,10 +75,11 @@ class FolderSource:
         follow_links: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List the folder, without the folder `skip` if that lies below it.
+        """List the files below `root`, except those in the subfolder `skip`.
 
-        With `follow_links`, a link to a file stands for that file, and whatever is not a file has no first bytes, so
-        that it counts as an image only by its ending. A link to a folder is never searched.
+        With `follow_links`, links to files are followed, and `head` returns nothing for broken links and
+        special files, so that only their suffix can make them count as images. Links to folders are never
+        followed.
         """
         self._root = root
         self._follow_links = follow_links
@@ -87,12 +88,12 @@ class FolderSource:
         self._skipped = None if skip is None else os.path.relpath(skip.resolve(), root.resolve())
         self._litter: set[str] = set()
         self.refused: dict[str, FileRejected] = {}
-        """Links and special files. They are among the names, and reading one raises its error."""
+        """The error for each link or special file that will not be read. These files are still listed in `names`."""
         self.names = tuple(sorted(self._walk()))
         self.litter = tuple(sorted(self._litter))
 
     def _walk(self) -> Iterator[str]:
-        """Yield the files below the folder, in any order."""
+        """Yield the relative paths of all files below the root, in any order."""
         found = 0
         folders = [""]
         while folders:
@@ -123,7 +124,7 @@ class FolderSource:
         return _link(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
-        """List a folder, or raise: half a batch would be registered as if it were whole."""
+        """List a folder. An unreadable one is an error, or half a batch would be registered as if it were complete."""
         try:
             with os.scandir(folder) as entries:
                 yield from entries
@@ -136,13 +137,11 @@ class FolderSource:
             ) from error
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`."""
         if name in self.refused:
             raise self.refused[name]
         return read_path(self.describe(name), max_bytes, self._error)
 
     def head(self, name: str) -> bytes:
-        """See :class:`Source`."""
         if self._follow_links and name in self.refused:
             return b""
         with self.open(name) as file:
@@ -150,7 +149,7 @@ class FolderSource:
 
     @contextmanager
     def open(self, name: str) -> Iterator[BinaryIO]:
-        """Open a file; FileRejected when it is gone or cannot be read."""
+        """Open a file for reading. Raise FileRejected if it is missing or unreadable."""
         if name in self.refused:
             raise self.refused[name]
         try:
@@ -160,12 +159,11 @@ class FolderSource:
             raise unreadable(self.describe(name), error, self._error) from error
 
     def describe(self, name: str) -> str:
-        """See :class:`Source`."""
         return self._prefix + name
 
 
 class ZipSource:
-    """The members of a zip archive; never unpacked to disk."""
+    """A `Source` for the members of a zip archive, which is never unpacked to disk."""
 
     def __init__(
         self,
@@ -175,7 +173,7 @@ class ZipSource:
         size_bytes: int | None = None,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """`size_bytes`: of the archive, when `path` is only what errors call it."""
+        """List and check the members. Pass the archive's `size_bytes` if `path` is only a name for messages."""
         self._path = path
         self._error = error
         self._size_bytes = path.stat().st_size if size_bytes is None else size_bytes
@@ -205,7 +203,7 @@ class ZipSource:
         elif member.flag_bits & _ENCRYPTED:
             problem = "an encrypted member"
         elif member.compress_size > self._size_bytes:
-            # Reading reserves what the member claims.
+            # Reading would allocate the size that the member claims.
             problem = "a size larger than the archive"
         elif member.compress_type not in METHODS:
             problem = "one packed by another method than deflate"
@@ -216,24 +214,22 @@ class ZipSource:
             )
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`."""
         size = self.size_of(name)
         _check_size(size, max_bytes, self.describe(name), self._error)
         with self.open(name) as file:
             return file.read(size + 1)
 
     def head(self, name: str) -> bytes:
-        """See :class:`Source`."""
         with self.open(name) as file:
             return file.read(HEAD_BYTES)
 
     def size_of(self, name: str) -> int:
-        """Return the bytes that a member claims; the standard library hands out no more."""
+        """Return a member's declared uncompressed size. `zipfile` never returns more than that."""
         return self._members[name].file_size
 
     @contextmanager
     def open(self, name: str) -> Iterator[IO[bytes]]:
-        """Unpack a member while it is read; FileRejected when it is damaged."""
+        """Open a member for streaming decompression. Raise FileRejected if it is damaged or a link."""
         if stat.S_ISLNK(self._members[name].external_attr >> 16):
             raise _link(self.describe(name), self._error)
         try:
@@ -248,12 +244,11 @@ class ZipSource:
             ) from error
 
     def describe(self, name: str) -> str:
-        """See :class:`Source`."""
         return f"{self._path}/{name[:NAME_SHOWN_MAX]}"
 
 
 class SubSource:
-    """A source seen from one of its folders."""
+    """A view of one subfolder of another `Source`, with names relative to that subfolder."""
 
     def __init__(self, inner: Source, prefix: str) -> None:
         self._inner = inner
@@ -262,42 +257,39 @@ class SubSource:
         self.litter = inner.litter
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`."""
         return self._inner.read(self._prefix + name, max_bytes=max_bytes)
 
     def head(self, name: str) -> bytes:
-        """See :class:`Source`."""
         return self._inner.head(self._prefix + name)
 
     def describe(self, name: str) -> str:
-        """See :class:`Source`."""
         return self._inner.describe(self._prefix + name)
 
 
 def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileRejected] = FileRejected) -> bytes:
-    """Return the bytes of a file on disk; raise `error` when it is longer than that or cannot be read."""
+    """Read a file from disk. Raise `error` if it is unreadable or longer than `max_bytes`."""
     try:
-        _check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path costs as much again
+        _check_size(os.stat(path).st_size, max_bytes, path, error)  # noqa: PTH116 - a Path doubles the time
         data = read_file(path, max_bytes)
     except OSError as cause:
         raise unreadable(path, cause, error) from cause
-    _check_size(len(data), max_bytes, path, error)  # a pipe, or a file that grows
+    _check_size(len(data), max_bytes, path, error)  # the file may be a pipe, or may have grown
     return data
 
 
 def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
-    """Return the error for a file that the operating system does not hand out."""
+    """Convert an OSError from reading the file `what` into an `error`."""
     return error(what, expected="a file that can be read", got=str(cause.strerror))
 
 
 def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
-    """Refuse a source with too many files."""
+    """Raise `error` if a folder or archive has more than `FILES_MAX` files."""
     if count > FILES_MAX:
         raise error(str(path), expected=f"at most {FILES_MAX} files", got="more")
 
 
 def _link(what: str, error: type[FileRejected]) -> FileRejected:
-    """Links are not followed: one could lead to any file of this machine, which would then be published."""
+    """Return the error for a symbolic link. Following it could publish any file on this machine."""
     return error(
         what, expected="a plain file", got="a link", advice="put a copy in its place, or name it by itself"
     )

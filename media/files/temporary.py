@@ -1,7 +1,7 @@
-"""Temporary files and folders that do not outlive a killed process for long.
+"""Creates temporary files and folders that get cleaned up even if their process is killed.
 
-The process that makes one holds a lock on it, which the kernel releases however the process ends. Before a process first
-makes one in a folder, it removes those in that folder that nobody holds.
+The creating process holds a lock on each, which the kernel releases however the process ends. Before a
+process creates its first one in a folder, it removes the unlocked ones there.
 """
 
 # ruff: noqa: PTH108, PTH208 - thousands of small images are written at once, and paths as objects would double the time
@@ -22,22 +22,22 @@ from typing import Final
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"
-"""A temporary folder is named after a temporary file, whose lock stands for both: NFS does not lock folders."""
+"""A temporary folder is named after a temporary file plus this suffix, and shares its lock: NFS cannot lock folders."""
 
 NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 
 
 @contextmanager
 def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int]]:
-    """Make a hidden file in `parent` and yield its path and descriptor. Unless it was renamed, it is removed at the end."""
+    """Create a hidden file in `parent` and yield (path, descriptor). It is removed afterwards unless it was renamed."""
     remove_abandoned(parent)
     while True:
         path = f"{parent}/.facechain-{secrets.token_hex(8)}.tmp"
         descriptor = os.open(path, NEW_FILE, mode)
         try:
-            with suppress(OSError):  # where nothing can be locked, nothing is taken for abandoned either
+            with suppress(OSError):  # on file systems without locks, the cleanup removes nothing either
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
-            if os.path.lexists(path):  # else another process removed it before it was locked
+            if os.path.lexists(path):  # another process may have removed it before it was locked
                 yield path, descriptor
                 return
         finally:
@@ -48,7 +48,7 @@ def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int
 
 @contextmanager
 def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
-    """Make a hidden folder that only its owner can enter, by default in the system's folder for temporary files."""
+    """Create a hidden folder that only its owner can enter, by default in the system's temporary directory."""
     with temporary_file(tempfile.gettempdir() if parent is None else str(parent)) as (path, _):
         folder = Path(path + _FOLDER_SUFFIX)
         folder.mkdir(mode=0o700)
@@ -59,16 +59,19 @@ def temporary_folder(parent: Path | None = None) -> Iterator[Path]:
 
 
 def is_temporary(path: str) -> bool:
-    """Tell whether a path is one of these files, or lies in one of these folders."""
+    """Return whether a path is, or is inside, a temporary file or folder created by this module."""
     return _NAME.search(path) is not None
 
 
 @lru_cache(maxsize=1_024)
 def remove_abandoned(parent: str) -> None:
-    """Remove what killed processes of this user left. Cached, or writing many files would list their folder each time."""
+    """Remove the temporary files that this user's killed processes left in a folder.
+
+    The call is cached, or writing many files would list their folder each time.
+    """
     with suppress(OSError):
         for name in filter(_NAME.fullmatch, os.listdir(parent)):
-            with suppress(OSError):  # in use, somebody else's, or gone
+            with suppress(OSError):  # it is in use, belongs to another user, or is gone
                 _remove_unless_held(f"{parent}/{name}")
 
 

@@ -1,4 +1,8 @@
-"""Writes a file whole or not at all: without a name first, or under one that `temporary` cleans up after a kill."""
+"""Writes files atomically, so that a crash leaves either the whole file or none of it.
+
+The content goes into an unnamed or temporary file first. `temporary` cleans up what a killed process leaves
+behind.
+"""
 
 # ruff: noqa: PTH105, PTH120 - thousands of small images are written at once, and paths as objects would double the time
 
@@ -15,18 +19,18 @@ from .temporary import is_temporary, remove_abandoned, temporary_file, temporary
 
 
 class Durability(IntEnum):
-    """What is certain after a power cut."""
+    """How much of a write is guaranteed to survive a power cut."""
 
     NONE = 0
-    """Nothing: for caches, and for files that are checked when they are read."""
+    """Nothing is synced. For caches, and for files that are verified when they are read."""
     CONTENT = 1
-    """The name leads to the old file or to the whole new one."""
+    """The content is synced: after a power cut the path has either the old file or the complete new one."""
     NAME = 2
-    """The name leads to the whole new file."""
+    """The content and the folder are synced: after a power cut the path has the complete new file."""
 
 
 def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
-    """Call `write` on a temporary path, sync the file, and rename it to `path`. Missing folders are made."""
+    """Call `write` on a temporary path, sync the file, and rename it to `path`. Missing folders are created."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with staged(path) as temporary:
         write(temporary)
@@ -34,7 +38,7 @@ def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
 
 @contextmanager
 def staged(path: Path) -> Iterator[Path]:
-    """Yield a temporary path, for writers that need one. If the block ends well, that file is synced and becomes `path`."""
+    """Yield a temporary path to write to. If the block succeeds, that file is synced and renamed to `path`."""
     with _naming(path), temporary_folder(path.parent) as folder:
         temporary = folder / path.name
         yield temporary
@@ -52,15 +56,15 @@ def write_file(
     replace: bool = True,
     modified_s: int | None = None,
 ) -> None:
-    """Write bytes atomically into a folder that exists.
+    """Write bytes to a file atomically. Its folder must exist.
 
     Args:
-        path: the file.
-        content: all of its bytes.
-        mode: its permissions, less the umask. It has no wider ones at any time.
-        durability: what is synced.
-        replace: False leaves an existing file as it is and raises FileExistsError.
-        modified_s: its modification time in Unix seconds, in place of the present.
+        path: the file to write.
+        content: its complete content.
+        mode: its permissions, less the umask. The file never has wider ones, even briefly.
+        durability: what is synced to disk.
+        replace: if False, an existing file is kept and FileExistsError is raised.
+        modified_s: its modification time in Unix seconds; by default the current time.
     """
     folder = os.path.dirname(path) or "."
     remove_abandoned(folder)
@@ -74,7 +78,7 @@ def write_file(
             if replace:
                 os.replace(temporary, path)
             else:
-                os.link(temporary, path)  # unlike a rename, it never takes the place of a file
+                os.link(temporary, path)  # unlike a rename, this never replaces a file
     except OSError as error:
         raise OSError(error.errno, error.strerror, str(path)) from error
     if durability >= Durability.NAME:
@@ -82,10 +86,11 @@ def write_file(
 
 
 def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modified_s: int | None) -> bool:
-    """Write a file that gets its name when it is whole: a third of the work of a temporary name, and a kill leaves nothing.
+    """Write an unnamed file (O_TMPFILE) and link it into place once it is complete.
 
-    Returns False, with nothing changed, if the name is taken, the system has no such files (see open(2), O_TMPFILE), or
-    anything else fails. The caller then uses a temporary name, and reports what is wrong.
+    That takes a third of the work of a named temporary file, and a kill leaves nothing behind. Returns False,
+    with nothing changed, if the name is taken, the system lacks O_TMPFILE, or anything else fails. The caller
+    then uses a named temporary file, and reports any error.
     """
     if sys.platform != "linux":
         return False
@@ -104,7 +109,7 @@ def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modifie
 
 def _fill(descriptor: int, content: bytes, modified_s: int | None) -> None:
     written = 0
-    while written < len(content):  # a disk that gets full takes a part first
+    while written < len(content):  # a nearly full disk accepts a partial write first
         written += os.write(descriptor, memoryview(content)[written:])
     if modified_s is not None:
         os.utime(descriptor, (modified_s, modified_s))
@@ -121,7 +126,7 @@ def sync_folder(folder: Path) -> None:
 
 @contextmanager
 def _naming(path: Path) -> Iterator[None]:
-    """Let an error about a temporary file name the file that was to be written."""
+    """Re-raise an OSError about a temporary file with the destination `path` as its file name."""
     try:
         yield
     except OSError as error:

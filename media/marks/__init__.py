@@ -1,6 +1,6 @@
-"""Marks that travel with a picture: a signed C2PA manifest, and a plain field for readers that know none.
+"""Writes and reads the marks that label an image as AI-generated: a signed C2PA manifest and a plain XMP field.
 
-Nothing here fetches what a picture names. What is not the owner's to say, such as a key on disk, is handed in.
+This package never fetches a URL that an image refers to. Certificates and keys are passed in by the caller.
 """
 
 from importlib import import_module

@@ -1,9 +1,8 @@
-"""The certificates of whoever signs marks, checked before anything is signed.
+"""Reads the certificate chain and key that sign C2PA manifests, and checks them before anything is signed.
 
-Owns what C2PA asks of a signer's certificate, and the algorithm that follows from its key. Readers refuse a manifest
-whose certificate breaks one of these rules, and say little about which.
-
-Source: the certificate profile of C2PA, as its reference library c2pa-rs checks it.
+C2PA validators reject a manifest whose certificate breaks one of the rules below, usually without saying
+which.
+Source: C2PA's certificate profile, as its reference library c2pa-rs checks it.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from ..errors import CertificateError
 
 RSA_BITS_MIN: Final = 2048
 CURVES: Final = {"secp256r1": "es256", "secp384r1": "es384", "secp521r1": "es512"}
-"""Algorithms of C2PA by the curve of the key."""
+"""The C2PA signature algorithm for each elliptic curve."""
 
 E_MAIL: Final = ObjectIdentifier("1.3.6.1.5.5.7.3.4")
 PURPOSES: Final = frozenset(
@@ -32,10 +31,10 @@ PURPOSES: Final = frozenset(
         E_MAIL,
         ObjectIdentifier("1.3.6.1.5.5.7.3.36"),  # document signing
         ObjectIdentifier("1.3.6.1.4.1.62558.2.1"),  # C2PA claim signing
-        ObjectIdentifier("1.3.6.1.4.1.311.76.59.1.9"),  # the same, of Microsoft
+        ObjectIdentifier("1.3.6.1.4.1.311.76.59.1.9"),  # Microsoft's C2PA claim signing
     }
 )
-"""Extended key usages that readers accept of a signer."""
+"""The extended key usages that C2PA validators accept in a signer's certificate."""
 
 ANY_PURPOSE: Final = ObjectIdentifier("2.5.29.37.0")
 
@@ -46,11 +45,11 @@ _Extension = TypeVar("_Extension", bound=x509.ExtensionType)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Certificates:
-    """A chain that can sign marks, the signer's own certificate first."""
+    """A certificate chain that is fit to sign C2PA manifests, with the signer's certificate first."""
 
     chain: tuple[x509.Certificate, ...]
     algorithm: str
-    """As C2PA calls it."""
+    """The C2PA name of the signature algorithm, such as `es256`."""
 
     @property
     def own(self) -> x509.Certificate:
@@ -59,20 +58,20 @@ class Certificates:
 
     @property
     def name(self) -> str:
-        """The signer, as readers show it."""
+        """The signer's name, as C2PA validators display it."""
         return name_of(self.own)
 
     @property
     def pem(self) -> bytes:
-        """The chain as a file."""
+        """The whole chain in PEM format."""
         return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in self.chain)
 
 
 def read_certificates(pem: bytes, source: str) -> Certificates:
-    """Read and check a chain in PEM; `source` is how messages call it.
+    """Parse a PEM certificate chain and check that it can sign manifests. `source` names the file in messages.
 
     Raises:
-        CertificateError: names everything that is missing.
+        CertificateError: the chain is unusable. The message lists every unmet requirement.
     """
     try:
         chain = tuple(x509.load_pem_x509_certificates(pem))
@@ -93,10 +92,10 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
 
 
 def read_roots(pem: bytes, source: str) -> bytes:
-    """Return certificates of authorities in PEM, without what stands between them.
+    """Return the certificates in a PEM file, stripped of any text between them.
 
     Raises:
-        CertificateError: there is none.
+        CertificateError: the file has no certificate.
     """
     try:
         found = x509.load_pem_x509_certificates(pem)
@@ -106,10 +105,10 @@ def read_roots(pem: bytes, source: str) -> bytes:
 
 
 def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
-    """Return the private key of a chain as PKCS#8 in PEM.
+    """Return the signer's private key as PKCS#8 in PEM, after checking that it matches the certificate.
 
     Raises:
-        CertificateError: it is none, has a passphrase, or belongs to another certificate.
+        CertificateError: the file is not a key, has a passphrase, or belongs to another certificate.
     """
     try:
         key = serialization.load_pem_private_key(pem, None)
@@ -128,7 +127,7 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
 
 
 def is_for_claims(certificate: x509.Certificate) -> bool:
-    """Tell whether a certificate's Extended Key Usage allows it to sign manifests; that of a time stamp does not."""
+    """Return whether a certificate's Extended Key Usage permits signing manifests. Time stamping alone does not."""
     try:
         return _has_purpose(certificate)
     except _BAD_EXTENSIONS:
@@ -136,7 +135,7 @@ def is_for_claims(certificate: x509.Certificate) -> bool:
 
 
 def is_issued_under(chain: Sequence[x509.Certificate], roots: bytes) -> bool:
-    """Tell whether a signer's chain, its own certificate first, leads to one of `roots` in PEM. Dates are not checked."""
+    """Return whether a certificate chain (signer first) leads to one of the PEM `roots`. Dates are not checked."""
     anchors = x509.load_pem_x509_certificates(roots) if roots else []
     for below, above in itertools.zip_longest(chain, chain[1:]):
         if any(below == anchor or _has_issued(anchor, below) for anchor in anchors):
@@ -162,13 +161,13 @@ def _is_authority(certificate: x509.Certificate) -> bool:
 
 
 def name_of(certificate: x509.Certificate) -> str:
-    """Return the common name of a certificate's subject, or all of the subject."""
+    """Return the common name of a certificate's subject, or the whole subject if it has no common name."""
     names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     return str(names[0].value) if names else certificate.subject.rfc4514_string()
 
 
 def algorithm_of(certificate: x509.Certificate) -> str | None:
-    """Return what C2PA calls the algorithm of a certificate's key; None when it knows none."""
+    """Return the C2PA signature algorithm for a certificate's key, or None if C2PA does not support the key."""
     key = certificate.public_key()
     if isinstance(key, ec.EllipticCurvePublicKey):
         return CURVES.get(key.curve.name)
@@ -229,7 +228,7 @@ _RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
         lambda own: algorithm_of(own) is not None,
     ),
 )
-"""What a signer's certificate must have, and how to see it."""
+"""The requirements on a signer's certificate, as (description for messages, test)."""
 
 
 def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:

@@ -1,8 +1,7 @@
-"""Computes the ISCC soft binding of an image file, with the values that ISCC's own tools compute.
+"""Computes an image's ISCC code (ISO 24138), the fingerprint that a C2PA manifest carries as its soft binding.
 
-Owns how an image is prepared for its Image-Code. iscc-sdk does the same, but it installs tools for video, audio and
-office documents as well, so only the codes themselves come from a library.
-
+The values equal those of ISCC's own tools. The image is preprocessed here, because iscc-sdk would also
+install tools for video, audio and office documents; only the codes themselves come from a library.
 Source: IEP-0020 and IEP-0004 of the ISCC Foundation; the border trim of iscc-sdk 0.9.7.
 """
 
@@ -23,17 +22,17 @@ FINGERPRINT_SIDE: Final = 32
 SPECIFICATION: Final = "https://ieps.iscc.codes/iep-0020/"
 
 BORDER_TOLERANCE: Final = 16
-"""Levels by which a pixel of a border may differ from the top left pixel, in each channel."""
+"""A pixel counts as border if each channel is within this many levels of the top left pixel."""
 BORDERS_MAX: Final = 16
 
 
 def describe_binding(
     pixels: Pixels, file: bytes | None, *, shown: Image.Image | None = None
 ) -> dict[str, Any]:
-    """Return the content of the assertion, but for its algorithm.
+    """Return the content of the ISCC soft binding assertion, without its `alg` field.
 
-    `file`: the bytes into which the manifest will be put. Without them, the binding has the Image-Code alone.
-    `shown`: the RGB image that the file displays, which saves decoding it.
+    `file` is the image file that will receive the manifest; without it, the binding has only the Image-Code.
+    `shown` is that file decoded to RGB, which saves decoding it again.
     """
     from ... import __version__
 
@@ -52,7 +51,7 @@ def describe_binding(
 
 
 def soft_binding(file: bytes) -> bytes:
-    """Return the Image-Code of a file unless it is featureless, then its Data-Code and its Instance-Code."""
+    """Return a file's ISCC Image-Code, Data-Code and Instance-Code, joined. A featureless Image-Code is omitted."""
     with open_picture(file) as image:
         return _joined(_image_code(_as_displayed(image)), file)
 
@@ -69,14 +68,14 @@ def _joined(image_code: bytes, file: bytes) -> bytes:
 
 
 def fingerprint(pixels: Pixels) -> bytes:
-    """Return the Image-Code of upright pixels: two bytes of header and 256 bits."""
+    """Return the ISCC Image-Code of upright pixels: a two-byte header and 256 bits."""
     return _image_code(Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb))
 
 
 def _as_displayed(image: Image.Image) -> Image.Image:
-    """Return an image upright and in RGB, on white where it has an alpha channel or a transparent palette."""
+    """Apply the EXIF orientation and convert to RGB, flattening any transparency onto white."""
     image.load()
-    with suppress(Exception):  # damaged EXIF turns nothing
+    with suppress(Exception):  # damaged EXIF leaves the image unrotated
         ImageOps.exif_transpose(image, in_place=True)
     if image.mode not in {"RGBA", "LA"} and not (image.mode == "P" and image.has_transparency_data):
         image.info.pop("transparency", None)  # iscc-sdk ignores a colour key
@@ -95,7 +94,7 @@ def _image_code(image: Image.Image) -> bytes:
 
 
 def _without_borders(image: Image.Image) -> Image.Image:
-    """Cut off one nearly uniform border after another."""
+    """Repeatedly crop away nearly uniform borders, as iscc-sdk does."""
     for _ in range(BORDERS_MAX):
         box = _content_box(image, BORDER_TOLERANCE)
         if box is None:
@@ -109,7 +108,7 @@ def _without_borders(image: Image.Image) -> Image.Image:
 
 
 def _content_box(image: Image.Image, tolerance: int) -> tuple[int, int, int, int] | None:
-    """Return the box around the pixels that differ from the top left one by more than `tolerance`."""
+    """Return the bounding box of the pixels that differ from the top left one by more than `tolerance`."""
     corner = image.crop((0, 0, 1, 1)).tobytes()
     differs = [abs(level - own) > tolerance for own in corner for level in range(256)]
     width, height = image.size
@@ -121,7 +120,7 @@ def _content_box(image: Image.Image, tolerance: int) -> tuple[int, int, int, int
     )
     if all(
         image.crop(edge).point(differs).getbbox() for edge in edges
-    ):  # most images: the inside need not be read
+    ):  # most images have no border, so the interior need not be read
         return 0, 0, width, height
     return image.point(differs).getbbox()
 

@@ -1,7 +1,6 @@
-"""The value of an ISCC soft binding: a sequence of units, each with a header and a body.
+"""Parses and scores ISCC soft bindings, which are sequences of units that each have a header and a body.
 
-Owns which units can be compared, and how. It needs no ISCC library, so every node can search by them.
-
+It needs no ISCC library, so every node can search by these units.
 Source: IEP-0020 of the ISCC Foundation, "ISCC C2PA Conformance"; the headers are those of ISO 24138.
 """
 
@@ -13,7 +12,7 @@ from typing import Final
 IMAGE_CODE: Final = bytes([0x21, 0x07])
 DATA_CODE: Final = bytes([0x30, 0x07])
 INSTANCE_CODE: Final = bytes([0x40, 0x07])
-"""Headers of the 256-bit units: a perceptual hash, a similarity hash of the bytes, and a cryptographic hash of them."""
+"""Headers of the 256-bit ISCC units: Image-Code (perceptual), Data-Code (similar bytes), Instance-Code (same bytes)."""
 
 UNIT_HEAD_BYTES: Final = 2
 BODY_BYTES: Final = 32
@@ -22,35 +21,35 @@ SEGMENT_ONES_MIN: Final = 8
 
 _HEAD_BYTES_MAX: Final = 8
 _FIELDS: Final = (("0", 4, 0), ("10", 8, 8), ("110", 12, 72), ("1110", 16, 584))
-"""The forms of a header's field: its first bits, its size in bits, and its least value."""
+"""The variable-length encodings of an ISCC header field, as (prefix bits, size in bits, smallest value)."""
 _MAIN_TYPE_MAX: Final = 4
 _LENGTH_MAX: Final = 7
 
 
 def read_units(value: bytes) -> tuple[bytes, ...]:
-    """Return the units of 256 bits in a value, with their headers. Reading ends at the first damaged one."""
+    """Return the 256-bit units in a soft binding, with their headers. Parsing stops at the first damaged unit."""
     return tuple(head + body for head, body in _units(value) if len(body) == BODY_BYTES)
 
 
 def read_image_codes(value: bytes) -> tuple[bytes, ...]:
-    """Return the bodies of the Image-Codes in a value."""
+    """Return the 32-byte body of each Image-Code in a soft binding."""
     return tuple(unit[UNIT_HEAD_BYTES:] for unit in read_units(value) if unit.startswith(IMAGE_CODE))
 
 
 def is_searchable(unit: bytes) -> bool:
-    """Tell whether a unit is of a kind that is compared here, and can tell images apart."""
+    """Return whether an ISCC unit has a supported type and is distinctive enough to search by."""
     return unit.startswith((IMAGE_CODE, DATA_CODE, INSTANCE_CODE)) and not is_featureless(unit)
 
 
 def is_featureless(unit: bytes) -> bool:
-    """Tell whether a unit is the Image-Code of a flat colour, a gradient or stripes, which all resemble each other."""
+    """Return whether a unit is the Image-Code of a flat colour, a gradient or stripes. Such codes all collide."""
     starts = range(UNIT_HEAD_BYTES, len(unit), SEGMENT_BYTES)
     ones = (int.from_bytes(unit[start : start + SEGMENT_BYTES], "big").bit_count() for start in starts)
     return unit.startswith(IMAGE_CODE) and any(count < SEGMENT_ONES_MIN for count in ones)
 
 
 def score_of(unit: bytes, distance: int) -> int:
-    """Return the score of a match whose unit differs in so many bits; 100 is for the same bytes alone."""
+    """Convert a Hamming distance into a match score from 0 to 100. Only an identical file scores 100."""
     bits = 8 * BODY_BYTES
     return 100 if unit.startswith(INSTANCE_CODE) else min(99, 100 * (bits - distance) // bits)
 
@@ -66,7 +65,7 @@ def _units(value: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _read_header(data: bytes) -> tuple[int, int] | None:
-    """Return the sizes in bytes of the header at the start of `data` and of its body; None when it is not a unit's."""
+    """Return (header bytes, body bytes) of the ISCC unit at the start of `data`, or None if its header is invalid."""
     bits, at, fields = "".join(f"{byte:08b}" for byte in data), 0, []
     for _ in ("main type", "subtype", "version", "length"):
         form = next((form for form in _FIELDS if bits.startswith(form[0], at)), None)

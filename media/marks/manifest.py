@@ -1,11 +1,10 @@
-"""What a manifest of ours says of a picture.
+"""Defines the content of the C2PA manifests that facechain signs.
 
-Owns the words: how the picture was made, the registration that it belongs to, and its fingerprint, by which a manifest
-is found again after a program has removed it. A registration holds the hash of the finished file, so the manifest
-cannot name the batch or the block.
-
-Source: the C2PA specification and its list of soft binding algorithms; the additional requirements of C2PA's conformance
-programme, version 0.2.
+A manifest states how the image was made, which registration it belongs to, and a fingerprint by which the
+manifest can be found again after it was stripped. The registration contains the hash of the finished file, so
+the manifest cannot name the batch or the block.
+Source: the C2PA specification and its list of soft binding algorithms; the additional requirements of C2PA's
+conformance programme, version 0.2.
 """
 
 from __future__ import annotations
@@ -27,47 +26,47 @@ from .source_field import TRAINED
 from .trustmark_code import TRUSTMARK, binding_of
 
 SPEC_VERSION: Final = "2.4.0"
-"""Of the C2PA specification that these manifests follow."""
+"""The version of the C2PA specification that facechain's manifests follow."""
 EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
 LOOK: Final = "look"
-"""What a registration calls the perceptual hash."""
+"""The key of the perceptual hash in the registration assertion."""
 WATERMARK: Final = "watermark"
 TRUSTMARKED: Final = "trustmark"
-"""What a registration calls the 8 bytes of a watermark: of ours, and of a TrustMark."""
+"""The key of a TrustMark's 8-byte code in the registration assertion. facechain's own watermark uses `WATERMARK`."""
 SEED: Final = "watermark_seed"
-"""What it calls the seed that `mark` chose for them. The seed of a generator is never written there."""
+"""The registration assertion's key for the random seed behind the watermark code. It is never a generator's seed."""
 CONTENT: Final = "content"
-"""What it calls the statement that the image is a photograph with replaced faces."""
+"""The registration assertion's key that declares the image a photograph with replaced faces."""
 MODEL: Final = "model"
 MODEL_VERSION: Final = "model_version"
 GENERATOR: Final = "generator"
-"""What it calls the model's name, its version and the hash of its weights."""
+"""The key of the SHA-256 of the model's weights in the registration assertion."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """Where pictures come from, as far as their provider says it."""
+    """The network, author and model that a marker names in its manifests. These are the provider's own claims."""
 
     network: bytes | None = None
     author: bytes | None = None
-    """Public key that registers them."""
+    """The public key that will register the images."""
     generator: bytes | None = None
-    """SHA-256 of the model's file."""
+    """The SHA-256 of the model's file."""
     model: Model | None = None
-    """The model's name and version. The hash of its weights takes the place of `generator`."""
+    """The model's name and version. If it has a hash of its weights, that overrides `generator`."""
     has_replaced_faces: bool = False
-    """They are photographs with replaced faces. Their manifests have no fingerprint, because the original would match it."""
+    """True for anonymised photographs. Their manifests omit fingerprints, because the original would match them."""
 
 
 def describe_registration(
     data: bytes, pixels: Pixels, origin: Origin, hidden: Mapping[str, bytes]
 ) -> dict[str, str]:
-    """Return what leads from a picture to its registration; `pixels` are those that will be registered.
+    """Return the content of the manifest's registration assertion, by which the image is found on the chain.
 
-    Everything but the name and version of the model is in hex.
-
-    `hidden`: what a watermark in them says, as `WATERMARK` or `TRUSTMARKED`, and its `SEED`.
+    `data` is the unmarked file, and `pixels` are the pixels that will be registered. `hidden` maps
+    `WATERMARK` or `TRUSTMARKED` to the watermark code, and `SEED` to its seed. All values except the model's
+    name and version are hex.
     """
     model = origin.model
     told = {
@@ -95,24 +94,25 @@ def define_manifest(
     source: str = TRAINED,
     shown: Image | None = None,
 ) -> dict[str, Any]:
-    """Return a manifest as C2PA's library takes it; an earlier one is to be added as the ingredient `EARLIER`.
+    """Return a manifest definition for the C2PA library's builder.
 
-    `file`: the bytes into which the manifest will be put. `source`: the address of its Digital Source Type.
-    `shown`: the RGB image that `file` displays, if it is at hand.
+    With `has_earlier`, the caller must add the file's existing manifest as the ingredient `EARLIER`. `file`
+    is the image file that will receive the manifest, `shown` is that file decoded to RGB if available, and
+    `source` is the URI of its Digital Source Type.
     """
     from ... import __version__
 
     model = model_in(registration)
     agent = {} if model is None else {"softwareAgent": model.software_agent()}
     actions: list[dict[str, Any]] = [{"action": "c2pa.created", "digitalSourceType": source, **agent}]
-    if has_earlier:  # somebody else told of its making; this one adds to the words, not to the picture
+    if has_earlier:  # an earlier manifest covers the image's creation; this one only adds metadata
         actions = [
             {"action": "c2pa.opened", "parameters": {"ingredientIds": [EARLIER]}},
             {"action": "c2pa.edited.metadata", "digitalSourceType": source},
         ]
     if CONTENT in registration:
         actions.append({"action": FACES_REPLACED, "description": registration[CONTENT]})
-    if WATERMARK in registration:  # unbound: its algorithm is not in C2PA's list
+    if WATERMARK in registration:  # "unbound", because its algorithm is not in C2PA's list
         actions.append({"action": "c2pa.watermarked.unbound"})
     if TRUSTMARKED in registration:
         actions.append({"action": "c2pa.watermarked.bound"})
@@ -130,7 +130,7 @@ def define_manifest(
 
 
 def model_in(registration: Mapping[str, str]) -> Model | None:
-    """Return the model that our assertion names. One from a file may raise MarkError, TypeError or ValueError."""
+    """Return the model named in a registration assertion. Bad input raises MarkError, TypeError or ValueError."""
     if MODEL not in registration:
         return None
     weights = bytes.fromhex(registration[GENERATOR]) if GENERATOR in registration else None
@@ -138,7 +138,7 @@ def model_in(registration: Mapping[str, str]) -> Model | None:
 
 
 def _bindings(fingerprint: dict[str, Any], registration: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Yield the soft bindings. The value of a TrustMark is text, as Adobe's tools write and read it."""
+    """Yield the soft binding assertions. A TrustMark's value is text, as Adobe's tools write and read it."""
     if CONTENT not in registration:
         yield {"alg": FINGERPRINT, **fingerprint}
     if TRUSTMARKED in registration:

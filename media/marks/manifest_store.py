@@ -1,9 +1,10 @@
-"""The C2PA manifests in an image file, found and read without C2PA's library.
+"""Locates and parses the C2PA manifest store in an image file, without the C2PA library.
 
-Owns where they lie in each format, and the little that every submitted file is asked: the name of the newest manifest, its
-source types and its soft bindings. It checks no signature, so anybody may have written what is read here.
-
-Source: C2PA technical specification 2.2, sections "Embedding manifests into various file formats" and "JUMBF".
+It knows where each image format embeds the store, and extracts what is needed of every submitted file: the
+newest manifest's label, source types and soft bindings. No signature is verified, so the results are
+untrusted.
+Source: C2PA technical specification 2.2, sections "Embedding manifests into various file formats" and
+"JUMBF".
 """
 
 from __future__ import annotations
@@ -33,25 +34,25 @@ from ..metadata.tiff import C2PA_TAG, Tiff
 from .iscc_units import read_image_codes
 
 FINGERPRINT: Final = "io.iscc.v0"
-"""ISO 24138, as C2PA's list of soft binding algorithms calls it."""
+"""The identifier of ISCC (ISO 24138) in C2PA's list of soft binding algorithms."""
 
 SAID_BYTES_MAX: Final = 2**18
-"""Of all that is decoded of a manifest: lists without content take 64 times their size in memory."""
+"""Most bytes of assertions decoded from one manifest. Empty CBOR lists take 64 times their size in memory."""
 
 MANIFESTS_MAX: Final = 100
 INFLATED_BYTES_MAX: Final = 2**24
-"""Of all compressed manifests in one store together."""
+"""Limit on the total decompressed size of the manifests in one store."""
 
 STORE_BOXES_MAX: Final = 20_000
 STORE_TEXT_BYTES_MAX: Final = 2**21
-"""Of all CBOR and JSON in one store together; thumbnails do not count."""
+"""Limit on the total size of the CBOR and JSON boxes in one store. Thumbnails do not count."""
 NESTING_MAX: Final = 8
 
 STORE_LABEL: Final = "c2pa"
 ACTIONS: Final = "c2pa.actions"
 SOFT_BINDING: Final = "c2pa.soft-binding"
 FACES_REPLACED: Final = "org.facechain.faces_replaced"
-"""Our action for a photograph whose faces were replaced."""
+"""facechain's custom C2PA action for a photograph whose faces were replaced."""
 REGISTRATION: Final = "org.facechain.registration"
 TIFF_TAG: Final = C2PA_TAG
 MEDIA_BOX: Final = bytes.fromhex("d8fec3d61b0e483c92975828877ec481")
@@ -59,34 +60,34 @@ MEDIA_PURPOSE: Final = b"manifest\0"
 GIF_EXTENSION: Final = b"\x21\xff\x0bC2PA_GIF\x01\x00\x00"
 
 _JPEG_HEAD: Final = 8
-"""Of each part of a box in a JPEG: what it is (2 bytes), which box (2), which part (4)."""
+"""Header size of a JPEG APP11 segment: identifier (2 bytes), box number (2) and sequence number (4)."""
 
 _MEDIA_HEAD: Final = 20
-"""Of a box for C2PA in an ISO media file: whose it is (16 bytes), and its version (4)."""
+"""Header size of C2PA's `uuid` box in an ISO media file: the UUID (16 bytes) and a version (4)."""
 
 _GIF_BLOCKS_MAX: Final = 2**18
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Manifest:
-    """What the newest manifest of a store says."""
+    """The unverified label, source types and soft bindings of a file's newest C2PA manifest."""
 
     id: str
-    """Its label, by which it is asked for."""
+    """The manifest's label, by which it can be requested from a node."""
     sources: tuple[str, ...] = ()
-    """How the picture came about: addresses of IPTC's Digital Source Types."""
+    """The URIs of the IPTC Digital Source Types that its actions state."""
     bindings: tuple[tuple[str, bytes], ...] = ()
-    """Algorithm and value of each soft binding."""
+    """(algorithm, value) of each soft binding."""
 
     @property
     def image_codes(self) -> tuple[bytes, ...]:
-        """The fingerprints of the picture's look, of 32 bytes each."""
+        """The 32-byte ISCC Image-Codes (perceptual fingerprints) among the soft bindings."""
         values = (value for algorithm, value in self.bindings if algorithm == FINGERPRINT)
         return tuple(code for value in values for code in read_image_codes(value))
 
 
 def find_store(data: bytes) -> bytes | None:
-    """Return the manifest store in an image file, None when it has none."""
+    """Return the C2PA manifest store in an image file, or None if it has none."""
     try:
         return next(filter(_is_store, embedded_stores(data)), None)
     except DecodeError:
@@ -94,17 +95,17 @@ def find_store(data: bytes) -> bytes | None:
 
 
 def embedded_stores(data: bytes) -> Iterator[bytes]:
-    """Yield what lies where the file's format keeps a manifest store, damaged or not; DecodeError beyond a limit."""
+    """Yield the bytes wherever the file's format embeds a manifest store, even if damaged. May raise DecodeError."""
     found = format_of(data)
     if found in _PLACES:
         yield from _PLACES[found](data)
 
 
 def read_manifest(store: bytes) -> Manifest:
-    """Read the newest manifest of a store, which speaks for the image.
+    """Parse the newest manifest in a store, which is the one that describes the image.
 
     Raises:
-        DecodeError: it is damaged.
+        DecodeError: the manifest is damaged.
     """
     newest, _ = _inflate(_manifests(store)[-1], INFLATED_BYTES_MAX)
     said = list(read_assertions(newest, (ACTIONS, SOFT_BINDING)))
@@ -150,12 +151,12 @@ def split_store(store: bytes) -> dict[str, bytes]:
 
 
 def newest_alone(store: bytes) -> bytes:
-    """Return a store with its newest manifest and no other; DecodeError when it is damaged."""
+    """Return a copy of a store with only its newest manifest. Raise DecodeError if the store is damaged."""
     return store_of(store, _manifests(store)[-1])
 
 
 def store_of(store: bytes, manifest: bytes) -> bytes:
-    """Return a store like `store` that holds only the manifest with this content."""
+    """Build a manifest store that has the description box of `store` and only the given manifest."""
     description = media_box(*next(jumbf.boxes(_inside(store))))
     return media_box(jumbf.SUPERBOX, description + media_box(jumbf.SUPERBOX, manifest))
 
@@ -183,7 +184,7 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
 
 
 def maps_in(content: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
-    """Return the maps in the list of this name; a file may have anything there."""
+    """Return the dicts in the list `content[name]`, ignoring anything else that an untrusted file put there."""
     found = content.get(name)
     return [item for item in found if isinstance(item, dict)] if isinstance(found, list) else []
 
@@ -196,7 +197,7 @@ def _read_json(data: bytes) -> Any:
 
 
 def _value(value: object) -> bytes:
-    """Return the value of a soft binding: bytes as the standard has them, or as C2PA's library writes them."""
+    """Return a soft binding's value as bytes. The C2PA library may write it as a list of numbers or as text."""
     if isinstance(value, list) and all(isinstance(item, int) and 0 <= item < 256 for item in value):
         return bytes(value)
     if isinstance(value, str):
@@ -219,7 +220,7 @@ def _manifests(store: bytes) -> list[bytes]:
 
 
 def _check_size(level: list[bytes]) -> None:
-    """Refuse manifests that would take long to decode, here or in C2PA's library."""
+    """Raise DecodeError for manifests that are so large or deeply nested that decoding them would be slow."""
     count = text_bytes = 0
     for _ in range(NESTING_MAX):
         below = []
@@ -237,7 +238,7 @@ def _check_size(level: list[bytes]) -> None:
 
 
 def _inflate(manifest: bytes, bytes_max: int) -> tuple[bytes, int]:
-    """Return a manifest without its compression, and the number of bytes that were decompressed."""
+    """Return (decompressed manifest, number of bytes decompressed). An uncompressed manifest counts as 0 bytes."""
     packed = jumbf.first_box(manifest, b"brob")
     if packed is None:
         return manifest, 0
@@ -254,7 +255,7 @@ def _in_png(data: bytes) -> Iterator[bytes]:
 
 
 def _in_jpeg(data: bytes) -> Iterator[bytes]:
-    """Yield the stores in the segments APP11: each part repeats the header of its box (ISO/IEC 19566-5, annex D)."""
+    """Reassemble the stores in a JPEG's APP11 segments. Each part repeats the box header (ISO/IEC 19566-5, annex D)."""
     boxes: dict[bytes, list[memoryview]] = {}
     for segment in jpeg_segments(data):
         if segment.name == START_OF_SCAN:
@@ -270,14 +271,14 @@ def _in_webp(data: bytes) -> Iterator[bytes]:
 
 
 def _in_tiff(data: bytes) -> Iterator[bytes]:
-    """Yield the tag from each page's directory. C2PA's library may give it a last directory, which has no image."""
+    """Yield the C2PA tag of each TIFF directory. The C2PA library may put it in a final directory without an image."""
     tiff = Tiff.of(data)
     if tiff is not None:
         yield from (tiff.value(page.fields[TIFF_TAG]) for page in tiff.pages() if TIFF_TAG in page.fields)
 
 
 def _in_gif(data: bytes) -> Iterator[bytes]:
-    """Yield the application extension of C2PA, which is cut into blocks that each start with their length."""
+    """Yield the content of a GIF's C2PA application extension, joined from its length-prefixed sub-blocks."""
     at = data.find(GIF_EXTENSION)
     if at < 0:
         return
@@ -293,7 +294,7 @@ def _in_gif(data: bytes) -> Iterator[bytes]:
 
 
 def _in_media(data: bytes) -> Iterator[bytes]:
-    """Yield what the boxes of an AVIF or HEIC file hold for C2PA: version, purpose and an offset stand before it."""
+    """Yield the store in each C2PA box of an AVIF or HEIC file, skipping the version, purpose and offset fields."""
     for box in media_boxes(data):
         rest = box.content[_MEDIA_HEAD:]
         if (

@@ -1,7 +1,7 @@
-"""Writes marked copies of files and folders, and numbers their watermarks.
+"""Writes marked copies of images into an output folder, and assigns their watermark numbers.
 
-Several processes may write to one folder. They take turns, under a lock on the folder, to draw numbers and to put a
-finished copy in place.
+Several processes may write to one folder. They lock the folder to allocate numbers and to put a finished copy
+in place.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from .marker import Marker
 from .replaced_faces import RECORD_FILE, record_above, refusal
 
 MARKED_GROWTH_MAX: Final = 2
-"""A copy has a manifest more than its image, and is re-encoded if it has a watermark."""
+"""A marked copy may be this many times `MAX_FILE_BYTES`, since it gains a manifest and may be re-encoded."""
 MARKED: Final = "marked"
 FOUND: Final = "found"
 
@@ -37,14 +37,14 @@ class MarkedFile:
     source: str
     copy: Path
     result: str
-    """`MARKED`, or `FOUND` where an earlier run wrote the copy."""
+    """`"marked"` if this run wrote the copy, or `"found"` if an earlier run did."""
     notes: tuple[str, ...] = ()
-    """What could not be kept; known only to the run that writes the copy."""
+    """Notes on what the copy could not preserve. Empty if an earlier run wrote the copy."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailedFile:
-    """An image that was not marked."""
+    """An image that could not be marked, with the reason."""
 
     source: str
     error: Exception
@@ -52,7 +52,7 @@ class FailedFile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkReport:
-    """What `mark_files` did with each file."""
+    """The result of `mark_files`: the images that have a marked copy, and those that failed."""
 
     files: tuple[MarkedFile, ...]
     failed: tuple[FailedFile, ...]
@@ -69,15 +69,16 @@ def mark_files(
 ) -> MarkReport:
     """Write a marked copy of each image below `out`. An image that fails does not stop the others.
 
-    No file is replaced, and a copy that an earlier call wrote is not signed again. Results of `anonymize` are refused.
+    No file is replaced, and a copy that an earlier call wrote is not signed again. Results of `anonymize` are
+    refused.
 
     Args:
         paths: images, folders and zip archives. Links to files in a folder are followed.
         out: the folder for the copies, which keep their paths within a folder or archive.
-        marker: signs; see `open_marker`.
-        watermark: also set a watermark, of the marker's kind.
-        on_progress: called with the step, the number of the image and the count of all.
-        on_left_out: called for each folder or archive that has other files as well.
+        marker: signs the copies; see `open_marker`.
+        watermark: also embed a watermark, of the kind that the marker was opened with.
+        on_progress: called with the name of the step, the number of the image and the total.
+        on_left_out: called for each folder or archive in which files were skipped.
     """
     files: list[MarkedFile] = []
     failed: list[FailedFile] = []
@@ -104,7 +105,7 @@ def mark_files(
 
 
 def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
-    """Refuse an image in a folder of anonymised photographs. `others`: the other files of its folder or archive."""
+    """Refuse an image that is in a folder of anonymised photographs. `others` lists the non-image files beside it."""
     is_packed = bool(image.inside) and image.given.is_file()
     path = image.given if is_packed else image.given / image.inside
     records = (str(folder / RECORD_FILE) for folder in PurePosixPath(image.inside).parents)
@@ -113,19 +114,19 @@ def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
 
 
 class _Output:
-    """The output folder during one call."""
+    """Writes the marked copies of one `mark_files` call into the output folder."""
 
     def __init__(self, folder: Path, marker: Marker, *, watermark: bool) -> None:
         self._folder = folder
         self._marker = marker
         self._has_watermarks = watermark
         self._numbers: dict[str, tuple[bytes, int]] = {}
-        """Seed and number that were drawn for a name and are not used yet."""
+        """The watermark seed and number reserved for each output name that is not yet written."""
         self._sources: dict[Path, str] = {}
-        """The input to which each copy belongs."""
+        """The name of the input image behind each copy, for reporting name clashes."""
 
     def draw_numbers(self, names: Sequence[str]) -> None:
-        """Give new numbers to the names that have no copy: an earlier image of that name may have been delivered."""
+        """Reserve new watermark numbers for names without a copy. An old number may belong to a delivered image."""
         wanted = [name for name in names if self._has_watermarks and not os.path.lexists(self._folder / name)]
         if not wanted:
             return
@@ -141,7 +142,7 @@ class _Output:
         self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
 
     def write(self, image: FoundImage) -> MarkedFile:
-        """Write the copy of an image, or find the one that is there."""
+        """Write the marked copy of an image, unless an earlier run already did."""
         data, target = image.read(), self._folder / image.output_name
         notes = None if os.path.lexists(target) else self._create(image.output_name, data)
         if notes is None and not self._is_copy(target, data):
@@ -158,7 +159,7 @@ class _Output:
         )
 
     def _create(self, name: str, data: bytes) -> tuple[str, ...] | None:
-        """Mark an image, write it and return the notes on it; None when another process has taken the name meanwhile."""
+        """Mark an image, write it and return its notes. Return None if another process wrote that name meanwhile."""
         if name not in self._numbers:
             self.draw_numbers([name])
         if self._has_watermarks and name not in self._numbers:
@@ -179,7 +180,7 @@ class _Output:
         return marked.notes
 
     def _is_copy(self, target: Path, data: bytes) -> bool:
-        """Tell whether a file is the marked copy of an image; it has its number from the run that wrote it."""
+        """Return whether `target` is a marked copy of the image `data`, whatever its watermark number is."""
         if not target.is_file():
             return False
         marked = read_path(str(target), MARKED_GROWTH_MAX * MAX_FILE_BYTES)

@@ -1,4 +1,4 @@
-"""Opens a marker from the files of a certificate chain and its key."""
+"""Creates a `Marker` from the PEM files of a certificate chain and its private key."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ FILE_BYTES_MAX: Final = 2**20
 
 
 def read_pem(path: Path) -> bytes:
-    """Return a file of certificates, or the beginning of a file that is too long to be one."""
+    """Read a PEM file, up to `FILE_BYTES_MAX`."""
     with path.open("rb") as file:
         return file.read(FILE_BYTES_MAX)
 
@@ -36,19 +36,21 @@ def open_marker(
     """Check a certificate chain and its key, and return a marker that signs with them.
 
     Args:
-        certificate: file of certificates in PEM, the signer's first.
-        key: file of the private key in PEM; None where `sign_command` signs.
-        sign_command: a program and its arguments. It reads bytes and writes their signature.
-        time_stamp_url: RFC 3161 authority that stamps the time of each mark.
-        origin: the network, author and generator that manifests name.
+        certificate: a PEM file with the certificate chain, the signer's certificate first.
+        key: a PEM file with the private key; None if `sign_command` signs instead.
+        sign_command: a program and its arguments. It reads bytes on standard input and writes their
+            signature.
+        time_stamp_url: the RFC 3161 authority that time-stamps each signature.
+        origin: the network, author and generator to name in manifests.
         watermarks: the kind of watermark; facechain's own by default.
         options: the declared source type, and whether prompts are removed.
-        read_key_file: reads `key`. The command passes a function that refuses a file open to other users.
+        read_key_file: the function that reads `key`. The command line passes one that checks the file's
+            permissions.
 
     Raises:
-        CertificateError: the certificate or the key cannot sign marks.
+        CertificateError: the certificate or the key cannot sign manifests.
     """
-    import c2pa  # noqa: F401 - named as missing before anything is read
+    import c2pa  # noqa: F401 - report a missing extra before any file is read
     import iscc_lib  # noqa: F401 - same
 
     from .certificates import read_certificates, read_key

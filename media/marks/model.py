@@ -1,8 +1,6 @@
-"""The model that generated an image, as its provider names it.
+"""Describes the model that generated an image, both as a `training` stage on the chain and in a C2PA manifest.
 
-Owns the limits of the name and its two forms: a `training` stage on the chain, and assertions in a C2PA manifest. Nobody
-checks the name: it is the provider's claim.
-
+The name is the provider's claim, and is not verified.
 Source: C2PA technical specification 2.4, sections "Actions" (`softwareAgent`) and "AI Disclosure"; RFC 6920.
 """
 
@@ -21,10 +19,10 @@ from ..errors import MarkError
 
 VERSION_BYTES_MAX: Final = 64
 VERSION_DETAIL: Final = "model_version"
-"""The key of the version among the details of a stage."""
+"""The key under which a stage's details hold the model's version."""
 DISCLOSURE: Final = "c2pa.ai-disclosure"
 ANY_MODEL_TYPE: Final = "c2pa.types.model"
-"""The assertion requires a type. C2PA's other types name file formats, which we do not know."""
+"""The generic model type for the AI disclosure. C2PA's other types name file formats, which are unknown here."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,13 +30,14 @@ class Model:
     """A generator's name, with an optional version and hash of its weights.
 
     Raises:
-        MarkError: a text is empty, too long or has control characters, or the hash is no SHA-256.
+        MarkError: the name or version is empty, too long or has control characters, or the hash is not 32
+            bytes.
     """
 
     name: str
-    """At most 128 bytes of UTF-8."""
+    """The model's name, at most 128 bytes of UTF-8."""
     version: str | None = None
-    """At most 64 bytes of UTF-8."""
+    """The model's version, at most 64 bytes of UTF-8."""
     weights: bytes | None = None
     """SHA-256 of the file with the weights."""
 
@@ -55,16 +54,16 @@ class Model:
 
     @classmethod
     def of(cls, model: Self | str) -> Self:
-        """Return the model itself, or a model with only this name."""
+        """Return a `Model` unchanged, or make one from a name."""
         return cls(name=model) if isinstance(model, str) else model
 
     @property
     def label(self) -> str:
-        """Its name and version as people read them."""
+        """The name and version for display, such as "flux, version 1.1"."""
         return model_label(self.name, self.version)
 
     def stage(self) -> Stage:
-        """Return the stage that a batch names as its model."""
+        """Return the `training` stage that describes this model on the chain."""
         return Stage(
             stage_type=StageType.TRAINING,
             artifact=self.weights or bytes(HASH_BYTES),
@@ -74,7 +73,7 @@ class Model:
         )
 
     def software_agent(self) -> dict[str, str]:
-        """Return the `softwareAgent` of the action that created an image."""
+        """Return the `softwareAgent` field for the C2PA action that created an image."""
         return {"name": self.name} | ({} if self.version is None else {"version": self.version})
 
     def disclosure(self) -> dict[str, str]:
@@ -87,12 +86,12 @@ class Model:
 
 
 def version_in(stage: Stage) -> str | None:
-    """Return the version that a model's stage states."""
+    """Return the model version in a `training` stage's details, or None."""
     return dict(stage.details).get(VERSION_DETAIL)
 
 
 def model_label(name: str, version: str | None) -> str:
-    """Return a model's name and version as people read them."""
+    """Format a model's name and optional version for display."""
     return f"{name}, version {version}" if version else name
 
 

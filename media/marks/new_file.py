@@ -1,7 +1,6 @@
-"""Makes a file of an image that a generator holds in memory, with a watermark if one is asked for.
+"""Encodes an in-memory image (a PIL image or an array) as a new file, optionally with a watermark.
 
-Owns which images and arrays are accepted, and the formats and default qualities of new files. Of the image's metadata, only
-the colour profile is kept.
+Of the image's metadata, only the colour profile is kept.
 """
 
 from __future__ import annotations
@@ -24,23 +23,23 @@ from ..watermark.embedding import check_readable, embed_unchecked
 
 FORMATS: Final = MappingProxyType({"png": PNG, "jpeg": JPEG, "jpg": JPEG, "webp": WEBP})
 DEFAULT_QUALITIES: Final = MappingProxyType({JPEG: 75, WEBP: 80})
-"""Those of Pillow."""
+"""Pillow's default quality for each lossy format."""
 QUALITIES: Final = range(1, 101)
 RAISED_QUALITIES: Final = (50, 75, 90)
-"""Tried in turn when a watermark does not survive a lower quality."""
+"""The encoder qualities to try in turn if the watermark does not survive a lower one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Encoding:
-    """How a new file is written."""
+    """The format and quality in which a new image file is written."""
 
     format: Format = PNG
     quality: int | None = None
-    """None for a lossless format."""
+    """The encoder quality from 1 to 100, or None for a lossless format."""
 
     @classmethod
     def of(cls, name: str, quality: int | None = None) -> Self:
-        """Return the encoding that a user names; MarkError if there is none."""
+        """Parse a format name such as "png" and a quality. Raise MarkError if either is not supported."""
         found = FORMATS.get(name.lower())
         if found is None:
             raise MarkError("the format is not supported", expected="png, jpeg or webp", got=ascii(name))
@@ -51,7 +50,7 @@ class Encoding:
         return cls(format=found, quality=quality or DEFAULT_QUALITIES.get(found))
 
     def encode(self, image: Image.Image) -> bytes:
-        """Return the file of an image that `plain_image` made."""
+        """Encode an image from `plain_image` as a file."""
         profile = image.info.get("icc_profile")
         if self.format is PNG:
             return encode_png(image, icc_profile=profile)
@@ -64,13 +63,14 @@ class Encoding:
 
 
 def plain_image(given: object) -> Image.Image:
-    """Return a PIL image or an array as a new image in RGB, or in RGBA if it has transparent pixels.
+    """Convert a PIL image or an array to a new RGB image, or to RGBA if it has transparent pixels.
 
-    An array has the shape (height, width) or (height, width, 1, 3 or 4), and holds uint8 or floats from 0 to 1.
+    An array has the shape (height, width) or (height, width, 1, 3 or 4), and holds uint8 or floats from 0 to
+    1.
 
     Raises:
-        MarkError: it is neither, or has more than 8 bits per sample.
-        ImageRejected: it is empty or too large.
+        MarkError: the input is of another type, or has more than 8 bits per sample.
+        ImageRejected: the image is empty or too large.
     """
     image = given if isinstance(given, Image.Image) else _image_of_array(given)
     check_size(*image.size)
@@ -80,7 +80,7 @@ def plain_image(given: object) -> Image.Image:
         )
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
-    except (OSError, ValueError) as error:  # Pillow reads the pixels of an opened file only now
+    except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
         raise MarkError("the image cannot be converted to RGB", got=str(error)) from error
     if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
         plain = plain.convert("RGB")
@@ -124,10 +124,12 @@ def _image_of_array(given: object) -> Image.Image:
 
 
 def write_new_file(image: Image.Image, encoding: Encoding, code: bytes | None) -> tuple[Written, Image.Image]:
-    """Return the file of an RGB image, and what that file displays. The watermark `code` was read back from it.
+    """Encode an RGB image with the watermark `code`, if any. Return the file and its decoded image.
+
+    The watermark is read back from the file, and the quality is raised if it did not survive.
 
     Raises:
-        MarkError: the image cannot carry a watermark, or has one.
+        MarkError: the image cannot carry a watermark, or already has one.
     """
     if code is not None:
         image, info = embed_unchecked(image, code), image.info

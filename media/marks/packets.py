@@ -1,6 +1,6 @@
-"""Puts an XMP packet into a file, without a change to anything else.
+"""Inserts or replaces the XMP packet of a PNG, JPEG, WebP or TIFF file, leaving everything else unchanged.
 
-Owns where a first packet goes in PNG, JPEG, WebP and TIFF files that a decoder has opened before. It decodes no pixel.
+It decodes no pixels, and assumes that a decoder has already accepted the file.
 """
 
 from __future__ import annotations
@@ -31,15 +31,15 @@ WEBP_HAS_ALPHA: Final = 0x10
 
 
 def main_packet(data: bytes) -> Block | None:
-    """Return the first XMP packet of a file that is not the extension of another."""
+    """Return a file's first XMP packet, ignoring JPEG's extended XMP."""
     return next((item for item in find_blocks(data) if item.kind is Kind.XMP and not item.is_extension), None)
 
 
 def put_packet(data: bytes, packet: bytes) -> bytes:
-    """Return a file with this packet in the place of its main one; without one, only formats in `PLACES` change.
+    """Replace a file's main XMP packet, or insert one if it has none and its format is in `PLACES`.
 
     Raises:
-        PacketTooLarge: the file has no room for it.
+        PacketTooLarge: the packet does not fit into the file.
     """
     earlier = main_packet(data)
     if earlier is not None:
@@ -55,7 +55,7 @@ def _in_png(data: bytes, packet: bytes) -> bytes:
 
 
 def _in_jpeg(data: bytes, packet: bytes) -> bytes:
-    """Put it after the JFIF and EXIF segments, each of which must come first."""
+    """Insert an XMP packet after the JFIF and EXIF segments, which must come first in a JPEG."""
     at = next(
         item.start
         for item in jpeg_segments(data)
@@ -75,7 +75,7 @@ def _in_webp(data: bytes, packet: bytes) -> bytes:
 
 
 def _webp_canvas(name: bytes, pixels: bytes) -> bytes:
-    """Return the content of the chunk that a simple file does not have: flags and size."""
+    """Build the VP8X header (flags and canvas size) that a simple WebP file lacks and needs in order to hold XMP."""
     if name == b"VP8L":
         packed = int.from_bytes(pixels[1:5], "little")
         width, height, alpha = packed & 0x3FFF, packed >> 14 & 0x3FFF, packed >> 28 & 1
@@ -88,7 +88,7 @@ def _webp_canvas(name: bytes, pixels: bytes) -> bytes:
 
 
 def _in_tiff(data: bytes, packet: bytes) -> bytes:
-    """Append the packet and a new first directory; the old one stays in the file, and nothing leads to it."""
+    """Append the XMP packet and a new first directory to a TIFF. The old directory stays in the file, unreferenced."""
     tiff = Tiff.of(data)
     if tiff is None:
         return data
@@ -103,4 +103,4 @@ def _in_tiff(data: bytes, packet: bytes) -> bytes:
 PLACES: Final[Mapping[Format, Callable[[bytes, bytes], bytes]]] = MappingProxyType(
     {PNG: _in_png, JPEG: _in_jpeg, WEBP: _in_webp, TIFF: _in_tiff}
 )
-"""Formats that can be given a first packet."""
+"""The function that inserts a first XMP packet, for each format that supports this."""

@@ -1,9 +1,10 @@
 """Removes the prompts and workflows that generators leave in an image file.
 
-Owns where they are looked for: text, EXIF and XMP, the thumbnails and further images of a JPEG, earlier manifests, and the
-lowest bits of the pixels. Which fields hold one is for `facts.generator_labels`. Labels and copyright notices stay.
-
-Source for the pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the "stealth pnginfo" extension.
+It searches text chunks, EXIF and XMP, the thumbnails and additional images of a JPEG, earlier manifests, and
+the lowest bits of the pixels. `facts.generator_labels` decides which fields hold a prompt. Generator labels
+and copyright notices are kept.
+Source for the pixels: `nai_meta.py` of NovelAI's `novelai-image-metadata`, and the "stealth pnginfo"
+extension.
 """
 
 from __future__ import annotations
@@ -34,12 +35,12 @@ from .manifest_store import find_store
 from .stores import Store
 
 EMBEDDED_IMAGES_MAX: Final = 16
-"""Images inside a JPEG that are cleaned. A prompt in a further one is noticed as a leftover."""
+"""Most images embedded in one JPEG that are cleaned. A prompt in any further one makes `check_gone` fail."""
 TELLING_BYTES: Final = 24
-"""A removed text of this length is looked for in the rest of the file. A shorter one may be there by chance."""
+"""Removed texts of at least this length are searched for elsewhere in the file. Shorter ones could match by chance."""
 
 HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
-"""Text in the lowest bits of alpha or RGB, column by column, starts with one of these and its length in bits."""
+"""Signatures of "stealth pnginfo", text hidden column by column in the lowest bits of the alpha or RGB samples."""
 HIDDEN_HEAD_BITS: Final = 8 * (15 + 4)
 
 _JPEG_START: Final = re.compile(rb"\xff\xd8\xff[\xe0-\xef\xfe]")
@@ -47,7 +48,7 @@ _IN_MANIFEST: Final = re.compile(rb"(?i)prompt|workflow|class_type|invokeai_|Ste
 
 
 class PromptRemoval:
-    """The removal of the prompts of one file. It remembers what it has removed, to find copies of that."""
+    """Removes the prompts from one file, and remembers their text in order to detect remaining copies."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -55,10 +56,11 @@ class PromptRemoval:
         self._removed: set[bytes] = set()
 
     def remove(self) -> Written:
-        """Return the file without them; the same bytes if it has none. Earlier manifests are left to `is_in_manifests`.
+        """Return the file without its prompts, or unchanged if it has none. For manifests, see `is_in_manifests`.
 
         Raises:
-            MarkError: the file has text that cannot be read to its end, or is a GIF with a prompt in its comment.
+            MarkError: the file has text that cannot be read completely, or is a GIF with a prompt in its
+                comment.
         """
         hidden = format_of(self._data) in {PNG, WEBP} and _find_hidden(next(read_frames(self._data)))
         if hidden:
@@ -84,12 +86,12 @@ class PromptRemoval:
         return written.noting(note)
 
     def is_in_manifests(self, store: Store) -> bool:
-        """Tell whether the file's manifests or their thumbnails may hold a prompt. They are signed and cannot be edited."""
+        """Return whether the file's C2PA manifests may contain a prompt. They are signed, so they cannot be edited."""
         content = (find_store(self._data) or b"") + json.dumps(store.content.get("manifests", {})).encode()
         return _IN_MANIFEST.search(content.replace(b"\0", b"")) is not None or self._is_in(content)
 
     def check_gone(self, data: bytes) -> None:
-        """Refuse a finished file that still has a copy of what was removed (MarkError)."""
+        """Raise MarkError if the finished file still contains a copy of a removed prompt."""
         if self._is_in(data) or any(self._is_in(block.content) for block in find_blocks(data)):
             raise MarkError(
                 "a copy of its prompt is in a field that facechain does not edit",
@@ -124,7 +126,7 @@ class PromptRemoval:
         return xmp.without(block.content, prompts)
 
     def _from_embedded_images(self, data: bytes) -> bytes:
-        """Clean thumbnails and the images in a trailer. Each keeps its length, because offsets point past it."""
+        """Remove prompts from the JPEGs embedded in a JPEG. Each keeps its length, because offsets point past it."""
         for start in [found.start() for found in islice(_JPEG_START.finditer(data, 1), EMBEDDED_IMAGES_MAX)]:
             image = data[start : start + first_image_end(data[start:])]
             if format_of(image) is JPEG and len(clean := self._from_metadata(image)) <= len(image):
@@ -133,7 +135,7 @@ class PromptRemoval:
 
 
 def _padded(jpeg: bytes, size: int) -> bytes:
-    """Return a JPEG that blank comments before its end marker, or fill bytes, bring to a size."""
+    """Pad a JPEG to `size` bytes with blank comments and fill bytes before its end marker."""
     padding = b""
     while (missing := size - len(jpeg) - len(padding)) >= 4:
         padding += jpeg_segment(COMMENT, b" " * min(missing - 4, SEGMENT_BYTES_MAX))
@@ -141,7 +143,7 @@ def _padded(jpeg: bytes, size: int) -> bytes:
 
 
 def _find_hidden(frame: Frame) -> tuple[slice, int] | None:
-    """Return the channels and the number of columns that hide text; None when there is none."""
+    """Return (channels, number of columns) of the pixels whose lowest bits hide text, or None if there is none."""
     corner = frame.crop((0, 0, min(frame.width, -(-HIDDEN_HEAD_BITS // frame.height)), frame.height))
     for channels in (slice(3, RGBA), slice(0, 3)):
         columns = corner[..., channels].swapaxes(0, 1)
@@ -153,10 +155,10 @@ def _find_hidden(frame: Frame) -> tuple[slice, int] | None:
 
 
 class _WithoutHiddenText:
-    """The edit that makes the lowest bits of those columns a function of the higher ones."""
+    """A pixel edit that overwrites the lowest bits in which a prompt is hidden."""
 
     def apply(self, samples: Samples) -> Samples:
-        """Return a frame without hidden text. Opaque and clear pixels become so again."""
+        """Erase the hidden text from a frame, restoring fully opaque and fully transparent pixels."""
         found = _find_hidden(Frame.of(samples))
         if found is not None:
             channels, columns = found
@@ -165,5 +167,5 @@ class _WithoutHiddenText:
         return samples
 
     def survival(self, samples: Samples) -> Survival:
-        """Tell whether the text is still gone."""
+        """Report whether the hidden text is still absent after encoding."""
         return Survival.LOST if _find_hidden(Frame.of(samples)) else Survival.STURDY

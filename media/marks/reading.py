@@ -1,6 +1,7 @@
-"""What the marks of an image say, ours or not, in one small document.
+"""Summarises an image's manifests, metadata labels and watermarks as JSON, for `facechain read`.
 
-Owns the choice of what matters of a manifest. What the manifests say in full is C2PA's own description of them.
+The summary covers any signer's marks. The manifests are also included in full, as the C2PA library describes
+them.
 """
 
 from __future__ import annotations
@@ -21,20 +22,20 @@ from .trustmark_reader import TrustMarkReader
 
 
 def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST) -> dict[str, Any] | None:
-    """Return what an image says of itself; None when it says nothing. `roots` are trusted beside `trust.signers`.
+    """Return an image's marks as JSON, or None if it has none. The PEM `roots` are added to `trust.signers`.
 
-    `manifest` is None without one; `source_field` is IPTC's Digital Source Type, None without one; `labels` name the
-    generators that left unsigned metadata.
+    `manifest` summarises the C2PA manifest, and `source_field` is IPTC's Digital Source Type; either may be
+    None. `labels` names the generators that left unsigned metadata.
 
     Raises:
-        MarkError: the bytes are no image, or the manifest is damaged beyond reading.
+        MarkError: the file is not an image, or its manifest is too damaged to read.
     """
     facts = read_facts(data, trust=TrustLists(signers=roots + trust.signers, time_stamps=trust.time_stamps))
     presence = facts.manifest.presence
     if presence is Presence.DAMAGED:
         raise MarkError(facts.manifest.reason or "the image's manifest is damaged")
     store = Store(content={})
-    if presence is Presence.PRESENT or format_of(data) is None:  # the library names the formats that it takes
+    if presence is Presence.PRESENT or format_of(data) is None:  # for a non-image, this raises the error
         with open_context() as context:
             store = read_store(data, context) or store
     if presence is Presence.NONE and facts.source_field is None and not facts.labels:
@@ -46,7 +47,7 @@ def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST)
 
 
 def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str | None]:
-    """Return an image's `watermark`, else its `trustmark`, in hex; `watermark_not_checked` says why neither was looked for."""
+    """Return an image's `watermark` or else its `trustmark` in hex, or why they were `watermark_not_checked`."""
     found: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
     try:
         pixels = decode_image(data)
@@ -95,7 +96,7 @@ def _summary(facts: ManifestFacts, store: Store) -> dict[str, Any]:
 
 
 def _state(facts: ManifestFacts) -> str:
-    """Return `trusted`; `valid`, by a signer who is not trusted; `invalid`; or `elsewhere`."""
+    """Classify a manifest as `trusted`, `valid` (intact, but the signer is not trusted), `invalid` or `elsewhere`."""
     step = facts.active
     if step is None:
         return "elsewhere"

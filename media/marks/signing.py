@@ -1,7 +1,7 @@
-"""Who signs marks: a key in memory, or a command that has one, such as that of a hardware module.
+"""Signs C2PA manifests, with a private key in memory or through an external command such as an HSM client.
 
-Owns the form of signatures and the words for what fails. The command gets the bytes to sign on its standard input and
-writes the signature to its standard output, as it comes: what is not by the certificate's key is refused.
+The command reads the bytes to sign from standard input and writes the binary signature to standard output. A
+signature that does not verify against the certificate is refused.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ HASHES: Final = {
 
 
 class Signer:
-    """Signs manifests in the name of one certificate; see `open_signer`."""
+    """Signs C2PA manifests with one certificate. Create it with `open_signer`."""
 
     def __init__(
         self,
@@ -46,10 +46,10 @@ class Signer:
         self._command = command
 
     def sign(self, builder: Any, media_type: str, data: bytes) -> bytes:
-        """Return a picture with the manifest that `builder` has.
+        """Sign the manifest in `builder`, and return the image `data` with it embedded.
 
         Raises:
-            MarkError: the command, the time stamp authority or the picture's format is to blame.
+            MarkError: the signing command, the time stamp authority or the C2PA library failed.
         """
         import c2pa
 
@@ -76,7 +76,7 @@ def open_signer(
     command: Sequence[str] = (),
     time_stamp_url: str | None = None,
 ) -> Iterator[Signer]:
-    """Sign with a key (PKCS#8 in PEM, see `read_key`), or by a command."""
+    """Open a signer that uses `key` (PKCS#8 in PEM, from `read_key`) or, without a key, runs `command`."""
     import c2pa
 
     if time_stamp_url is not None and not time_stamp_url.startswith(("http://", "https://")):
@@ -93,16 +93,16 @@ def open_signer(
 
 
 class CommandKey:
-    """A key that only a command can use."""
+    """A signing callback for the C2PA library that runs an external command."""
 
     def __init__(self, command: Sequence[str], certificates: Certificates) -> None:
         self._command = tuple(command)
         self._certificates = certificates
         self.failure: MarkError | None = None
-        """Why the last call gave no signature: the library that calls drops exceptions."""
+        """The error of the last call, if it failed. It is kept here because the C2PA library discards exceptions."""
 
     def __call__(self, data: bytes) -> bytes:
-        """Return the signature of `data`, empty when there is none."""
+        """Return the signature of `data`, or empty bytes if signing failed."""
         self.failure = None
         try:
             return self._sign(data)
@@ -136,9 +136,10 @@ class CommandKey:
 
 
 def stored_form(signature: bytes, data: bytes, certificates: Certificates) -> bytes | None:
-    """Return a signature as manifests hold it; None when it is not by the certificate's key.
+    """Verify a signature and convert it to the encoding that manifests use. Return None if it is invalid.
 
-    Of ECDSA they hold both numbers side by side (RFC 9053, section 2.1); most programs write them in DER.
+    Manifests store an ECDSA signature as r and s concatenated (RFC 9053, section 2.1), whereas most programs
+    write DER.
     """
     key = certificates.own.public_key()
     if isinstance(key, ec.EllipticCurvePublicKey):

@@ -1,6 +1,6 @@
-"""The plain field of an image file that says how it was made: IPTC's Digital Source Type, in XMP.
+"""Reads IPTC's Digital Source Type, the XMP field that says how an image was made.
 
-Owns its reading and its spellings. Nobody signs it, and anybody can write it.
+The field is unsigned, so anyone can write it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ..metadata.blocks import find_packets
 from ..metadata.xmp import read_property
 
 SOURCES: Final = "http://cv.iptc.org/newscodes/digitalsourcetype/"
-"""How the addresses of IPTC's types begin."""
+"""The URI prefix of IPTC's Digital Source Types."""
 
 FIELD: Final = "DigitalSourceType"
 
@@ -22,21 +22,21 @@ _PREFIX: Final = re.compile(
 
 
 def term_of(address: str) -> str:
-    """Return IPTC's term in an address with http or https, or in a QCode; anything else as it is."""
+    """Strip IPTC's URI or QCode prefix from a source type, leaving a short name such as `digitalCapture`."""
     return _PREFIX.sub("", address.strip())
 
 
 def read_sources(data: bytes) -> tuple[str, ...]:
-    """Return each Digital Source Type that the XMP of an image file names; IPTC's terms start with `SOURCES`."""
+    """Return each Digital Source Type in an image's XMP, with IPTC's terms normalised to full URIs."""
     terms = (term_of(value) for packet in find_packets(data) for value in read_property(packet, FIELD))
     return tuple(dict.fromkeys(SOURCES + term if term.isalnum() else term for term in terms))
 
 
 def read_source(data: bytes) -> str | None:
-    """Return the first of `read_sources`, None without one."""
+    """Return the first Digital Source Type in an image's XMP, or None."""
     return next(iter(read_sources(data)), None)
 
 
 def read_packet(data: bytes) -> bytes:
-    """Return the first XMP packet of an image file, empty without one."""
+    """Return the first XMP packet of an image file, or empty bytes if it has none."""
     return next(iter(find_packets(data)), b"")

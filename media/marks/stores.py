@@ -1,7 +1,6 @@
-"""Manifests as C2PA's own library reads them, without a network.
+"""Reads manifests with the official C2PA library, configured so that it makes no network requests.
 
-Owns the library's settings: whatever a picture names, be it a manifest elsewhere, a certificate's status or an
-identity, is never fetched.
+Remote manifests, certificate status (OCSP) and identities that an image refers to are never fetched.
 """
 
 from __future__ import annotations
@@ -17,51 +16,51 @@ from ..errors import MarkError
 from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 
 READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
-"""Pictures that may hold a manifest."""
+"""The image formats from which the C2PA library can read a manifest."""
 
 NOWHERE: Final = "nowhere.invalid"
-"""The only host that may be asked; there is none of this name (RFC 6761, section 6.4)."""
+"""The only host that the C2PA library may contact by default. The name never resolves (RFC 6761, section 6.4)."""
 
 _REMOTE: Final = "Remote: "
-"""How the library's error begins when the manifest lies elsewhere."""
+"""The prefix of the C2PA library's error for an image that only links to a remote manifest."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Store:
-    """What a picture holds: manifests, or the word that there is one elsewhere."""
+    """An image's manifest store as the C2PA library reports it, or the URL of a remote manifest."""
 
     content: dict[str, Any]
-    """As the library describes it; empty when the manifest lies elsewhere."""
+    """The C2PA library's JSON report; empty for a remote manifest."""
     elsewhere: str | None = None
-    """The address that the picture names."""
+    """The URL of the remote manifest, if the image has only a link."""
 
     @property
     def active(self) -> dict[str, Any]:
-        """The newest manifest, which speaks for the picture."""
+        """The newest manifest, which is the one that describes the image."""
         found: dict[str, Any] = self.content.get("manifests", {}).get(self.content.get("active_manifest"), {})
         return found
 
     def says(self, label: str) -> Iterator[dict[str, Any]]:
-        """Yield what the active manifest's assertions of a kind say; later versions of a kind have an ending."""
+        """Yield the data of the active manifest's assertions whose label starts with `label`, in any version."""
         for item in self.active.get("assertions") or ():
             if str(item.get("label")).startswith(label) and isinstance(item.get("data"), dict):
                 yield item["data"]
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """C2PA's codes of what does not hold."""
+        """The failure codes that the C2PA library reported."""
         return tuple(str(item.get("code")) for item in self.content.get("validation_status") or ())
 
     @property
     def state(self) -> str:
-        """`trusted`; `valid` by an unknown signer; `invalid`; or `elsewhere`."""
+        """The validation state: `trusted`, `valid` (intact, but by an unknown signer), `invalid` or `elsewhere`."""
         return (
             "elsewhere" if not self.content else str(self.content.get("validation_state", "invalid")).lower()
         )
 
 
 def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> Any:
-    """Return the library's settings; `roots` are certificates, in PEM, of authorities to trust."""
+    """Return a C2PA library context that trusts the PEM `roots` and may contact only `time_stamp_url`."""
     import c2pa
 
     host = NOWHERE
@@ -79,10 +78,10 @@ def open_context(*, roots: bytes = b"", time_stamp_url: str | None = None) -> An
 
 
 def read_store(data: bytes, context: Any) -> Store | None:
-    """Return what a picture holds, None when it holds no manifest.
+    """Read an image's manifest store, or return None if it has none.
 
     Raises:
-        MarkError: the bytes are no picture, or the manifest is damaged beyond reading.
+        MarkError: the file is not a supported image, or its manifest is too damaged to read.
     """
     found = format_of(data)
     if found not in READABLE:
@@ -95,7 +94,7 @@ def read_store(data: bytes, context: Any) -> Store | None:
 
 
 def read_bare_store(store: bytes, context: Any) -> Store:
-    """Return what a manifest store without its image holds; MarkError when it is damaged beyond reading."""
+    """Read a manifest store that is detached from its image. Raise MarkError if it is too damaged to read."""
     found = _read("application/c2pa", store, context)
     if found is None:
         raise MarkError("the manifest store is empty")

@@ -1,6 +1,6 @@
-"""A chain of certificates of one's own, to try marks with.
+"""Creates a self-issued certificate chain for trying out marking.
 
-Readers elsewhere do not know its root: they find the marks intact, and the signer unknown.
+Other C2PA validators do not know its root, so they report the marks as intact but the signer as unknown.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ USAGES: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrialChain:
-    """Everything in PEM."""
+    """A self-issued root certificate, a signer's chain and the signer's key, each in PEM."""
 
     root: bytes
-    """What readers must know to trust the marks."""
+    """The root certificate, which validators must trust in order to trust the marks."""
     certificates: bytes
     """The signer's certificate and the root."""
     key: bytes
-    """The signer's private key. That of the root is not kept."""
+    """The signer's private key. The root's key is discarded."""
 
 
 def make_trial_chain(name: str, *, days: int) -> TrialChain:
-    """Make a root, and a certificate of the organisation `name` that is valid for `days`."""
+    """Create a root certificate, and a signing certificate for the organisation `name` that is valid for `days`."""
     root_key, key = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))
     authority = _subject(name, "trial root")
     root = _certify(

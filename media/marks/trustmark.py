@@ -1,8 +1,7 @@
-"""Sets and reads TrustMarks, Adobe's watermarks, with Adobe's package and its trained models.
+"""Embeds and reads TrustMarks, Adobe's watermarks, with Adobe's package and its trained models.
 
-Owns where the models lie and that they are the published ones. The package fetches a model that is missing or another one;
-here it gets no chance to, since nothing is fetched unless somebody asks for it.
-
+The package would download a model that is missing or has the wrong checksum. This module checks the models
+itself and disables that, because facechain downloads nothing unless the user asks for it.
 Source: the package `trustmark` 0.9.2.
 """
 
@@ -25,21 +24,21 @@ from .manifest import TRUSTMARKED
 from .trustmark_code import code_in, payload_of
 
 VARIANT: Final = "P"
-"""The one that is seen least, and that Adobe's own programs read."""
+"""The TrustMark model variant. P is the least visible one, and the one that Adobe's own programs read."""
 
 MODELS: Final = tuple(
     name.format(VARIANT) for name in ("trustmark_{}.yaml", "encoder_{}.ckpt", "decoder_{}.ckpt")
 )
 
 LEAST_SIDE: Final = 150
-"""Pixels, by what the package's authors say."""
+"""The smallest image side, in pixels, that TrustMark supports according to its authors."""
 
 STRENGTHS: Final = (1.0, 1.5)
-"""The second is taken where nothing can be read of the first."""
+"""The embedding strengths to try in turn until the TrustMark can be read back."""
 
 
 class TrustMarks:
-    """A kind of watermark: see `watermarking.Watermarks`. `open_trustmarks` makes it."""
+    """The implementation of `watermarking.Watermarks` for Adobe's TrustMark. Create it with `open_trustmarks`."""
 
     field: Final = TRUSTMARKED
 
@@ -47,7 +46,7 @@ class TrustMarks:
         self._model = model
 
     def check_size(self, width: int, height: int) -> None:
-        """Refuse pictures that are too small."""
+        """Raise MarkError if an image is too small to carry a TrustMark."""
         if min(width, height) < LEAST_SIDE:
             raise MarkError(
                 "the image cannot carry a TrustMark",
@@ -57,7 +56,7 @@ class TrustMarks:
             )
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        """Return a picture with 8 bytes in it."""
+        """Return the image with the 8-byte `code` embedded as a TrustMark."""
         self.check_size(pixels.width, pixels.height)
         earlier = self.read(pixels)
         if earlier is not None:
@@ -81,17 +80,17 @@ class TrustMarks:
         )
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return the 8 bytes in a picture; None when it has no TrustMark, or that of somebody else."""
+        """Return the 8-byte code in an image's TrustMark, or None if it has none in facechain's format."""
         payload, is_found, _ = self._model.decode(_picture_of(pixels), MODE="binary")
         return code_in(payload) if is_found else None
 
 
 def open_trustmarks(folder: Path | None = None) -> TrustMarks:
-    """Load the models of a folder; None stands for that in which the package keeps those that it fetched.
+    """Load the TrustMark models from `folder`, by default from the package's own download folder.
 
     Raises:
         MissingPackageError: the package is not installed.
-        MarkError: a model is missing, or is not the published one.
+        MarkError: a model is missing, or differs from the one that Adobe published.
     """
     package = find_spec("trustmark")
     if package is None or package.origin is None:
@@ -101,11 +100,11 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
     models = folder or Path(package.origin).parent / "models"
     _check_present(models)  # before torch is loaded, which takes seconds
     try:
-        with redirect_stdout(sys.stderr):  # it tells how long models were trained
+        with redirect_stdout(sys.stderr):  # the package prints how long its models were trained
             return TrustMarks(_load(models))
     except MarkError:
         raise
-    except Exception as error:  # what it raises is its own affair
+    except Exception as error:  # the package can raise anything
         raise MarkError(
             "Adobe's package trustmark does not load", got=f"{type(error).__name__}: {error}"
         ) from error
@@ -117,14 +116,14 @@ def _load(folder: Path) -> Any:
     _check_published(folder, package.MODEL_CHECKSUMS)
 
     class Offline(package.TrustMark):  # type: ignore[misc]
-        """The package's, with the models of our folder."""
+        """Adobe's TrustMark class, changed to load its models from `folder` and never to download them."""
 
         def load_model(self, config_path: str, weight_path: str, *others: Any, **options: Any) -> Any:
             places = (str(folder / Path(path).name) for path in (config_path, weight_path))
             return super().load_model(*places, *others, **options)
 
         def check_and_download(self, filename: str) -> None:
-            """Leave it: all were checked."""
+            """Do nothing: the model files were already verified."""
 
     encoding = package.TrustMark.Encoding.BCH_4
     return Offline(verbose=False, model_type=VARIANT, encoding_type=encoding, loadRemover=False)
@@ -137,7 +136,7 @@ def _check_present(folder: Path) -> None:
 
 
 def _check_published(folder: Path, sums: Mapping[str, str]) -> None:
-    """Compare models with the sums that the package has of them: they name the code that is run."""
+    """Verify the model files against the package's checksums, because they determine which code is run."""
     for name in MODELS:
         with (folder / name).open("rb") as file:
             found = hashlib.file_digest(file, lambda: hashlib.md5(usedforsecurity=False)).hexdigest()

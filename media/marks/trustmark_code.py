@@ -1,8 +1,7 @@
-"""The 8 bytes of a watermark in a TrustMark: how its 68 bits say them, and how C2PA writes these.
+"""Converts between an 8-byte watermark code, a TrustMark's 68-bit payload and its C2PA soft binding value.
 
-A TrustMark is a watermark by Adobe, which other people's tools read. They look its value up at a node, so nodes know it
-without the trained models that set and read it in pixels (`media.marks.trustmark`).
-
+TrustMark is Adobe's watermark, which third-party tools can read. They look its value up at a node, so nodes
+need these conversions but not the trained models (`media.marks.trustmark`).
 Source: ``docs/protocol.md``, section "Watermarks"; C2PA's list of soft binding algorithms.
 """
 
@@ -14,35 +13,35 @@ from typing import Final
 from ..watermark_code import CODE_BYTES
 
 TRUSTMARK: Final = "com.adobe.trustmark.P"
-"""Its name in C2PA's list. Models of the other variants do not read it."""
+"""The identifier of TrustMark variant P in C2PA's list of soft binding algorithms. Other variants cannot read it."""
 
 SCHEMA: Final = 2
-"""BCH_4: 68 bits, of which 4 that were read wrong are put right."""
+"""TrustMark's error correction schema BCH_4: a 68-bit payload, in which up to 4 wrong bits are corrected."""
 
 ENDING: Final = "1010"
-"""Behind the 64 bits; shorter values of other people end with zeros."""
+"""The 4 bits appended to the 64-bit code to identify it as facechain's. Others pad shorter payloads with zeros."""
 
 _OWN: Final = re.compile(f"[01]{{{8 * CODE_BYTES}}}{ENDING}")
 
 
 def payload_of(code: bytes) -> str:
-    """Return the bits that say 8 bytes."""
+    """Encode an 8-byte code as a TrustMark payload, a string of 68 binary digits."""
     return f"{int.from_bytes(code, 'big'):0{8 * CODE_BYTES}b}{ENDING}"
 
 
 def code_in(payload: str) -> bytes | None:
-    """Return the 8 bytes that bits say; None when they are not ours."""
+    """Return the 8-byte code in a TrustMark payload, or None if the payload is not in facechain's format."""
     if _OWN.fullmatch(payload) is None:
         return None
     return int(payload.removesuffix(ENDING), 2).to_bytes(CODE_BYTES, "big")
 
 
 def binding_of(code: bytes) -> str:
-    """Return the value of the soft binding."""
+    """Return the C2PA soft binding value, `SCHEMA*PAYLOAD`, of the TrustMark with this code."""
     return f"{SCHEMA}*{payload_of(code)}"
 
 
 def code_of_binding(value: str) -> bytes | None:
-    """Return the 8 bytes that the value of a soft binding says; None when it is not ours."""
+    """Return the 8-byte code in a TrustMark's soft binding value, or None if it is not in facechain's format."""
     schema, _, payload = value.partition("*")
     return code_in(payload) if schema == str(SCHEMA) else None

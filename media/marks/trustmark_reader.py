@@ -1,4 +1,4 @@
-"""Reads TrustMarks where Adobe's package and models are installed, and goes on without them where they are not."""
+"""Reads TrustMarks if Adobe's package and models are installed, and skips the check if they are not."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class TrustMarkReader:
-    """Loads the models once, when the first image needs them."""
+    """Reads TrustMarks, loading the models only when the first image needs them."""
 
     def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
-        """Use the models in a folder, or with None those of Adobe's package; `warn` is told once if they do not load."""
+        """Use the models in the folder `models`, or the package's own. `warn` is called once if they fail to load."""
         self._models = models
         self._warn = warn
         self._opened: TrustMarks | None = None
@@ -25,7 +25,6 @@ class TrustMarkReader:
 
     @property
     def is_loaded(self) -> bool:
-        """Whether the models have been loaded."""
         return self._opened is not None
 
     def open(self) -> TrustMarks | None:
@@ -41,7 +40,7 @@ class TrustMarkReader:
         return self._opened
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return the 8 bytes of an image's TrustMark; small images are skipped."""
+        """Return the 8-byte code of an image's TrustMark, or None. Small images are skipped."""
         from ..watermark.reading import READABLE_SIDE
 
         kind = self.open() if min(pixels.width, pixels.height) >= READABLE_SIDE else None

@@ -1,7 +1,8 @@
-"""An image file with a watermark in each frame, and with everything else that it held.
+"""Adds a watermark to every frame of an image file, preserving the file's format and metadata.
 
-Owns how a watermark, which is made for opaque RGB of 8 bits, gets into transparent, deep and animated images, and how much
-of it a lossy file must keep. How each format is written is for `media.reencoding`.
+The watermark algorithms work on opaque 8-bit RGB. This module applies them to transparent, 16-bit and
+animated images, and decides whether enough of the watermark survives lossy encoding. `media.reencoding`
+writes each format.
 """
 
 from __future__ import annotations
@@ -25,36 +26,36 @@ from ..reencoding.written import Written
 from .watermarking import OWN, Watermarks
 
 SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
-"""The formats that can be written. No option is fixed for any of them: each file is written with its own."""
+"""The formats that can be watermarked. The options are empty, because each file is re-encoded with its own settings."""
 
 COLOURED: Final = frozenset({"RGB", "RGBA"})
-"""Pillow's modes for RGB. Nothing here asks for them; programs may."""
+"""Pillow's RGB modes. Unused here, and kept because the name was released."""
 
 GAINS: Final = (1.0, 1.5, 2.0)
-"""Transparent regions carry nothing of a watermark, so the others may have to carry more."""
+"""Strength multipliers tried in turn on an image with alpha, whose transparent regions carry no watermark."""
 ALPHA_GAIN_MAX: Final = 4
-"""A translucent pixel shows only part of a change. It is changed at most this many times as much as an opaque one."""
+"""A translucent pixel shows only part of a change, so its change is amplified, by at most this factor."""
 
 TRIAL_QUALITY: Final = 50
-"""A watermark is sturdy if it can still be read from a JPEG copy of this quality."""
+"""A watermark counts as sturdy if it can still be read from a JPEG copy of this quality."""
 TRIAL_SCALE: Final = 0.9
-"""Of that copy. At the same size, a JPEG of that quality would be copied without further loss."""
+"""The test JPEG is scaled by this factor. Unscaled, a JPEG of the same quality would be copied without loss."""
 TRIAL_PIXELS: Final = 2**22
 
 
 def watermark_file(data: bytes, code: bytes, watermarks: Watermarks = OWN) -> bytes:
-    """Return the file that `add_watermark` makes."""
+    """Validate an image file and return it with the watermark `code`."""
     decode_image(data)
     return add_watermark(data, code, watermarks).data
 
 
 def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = OWN) -> Written:
-    """Return a file with a watermark that was read back from it, and notes on what could not be kept.
+    """Watermark an image file, verify that the code can be read back, and note what could not be preserved.
 
     `decode_image` must have accepted the file.
 
     Raises:
-        MarkError: the image cannot carry a watermark, or has one.
+        MarkError: the image cannot carry a watermark, or already has one.
     """
     edit = _Watermarking(code, watermarks)
     written = reencode(data, edit)
@@ -70,7 +71,7 @@ def add_watermark(data: bytes, code: bytes, watermarks: Watermarks = OWN) -> Wri
 
 
 class _Watermarking:
-    """The edit that adds a watermark to the frames of one file."""
+    """The `Edit` that adds a watermark to each frame of one file."""
 
     def __init__(self, code: bytes, watermarks: Watermarks) -> None:
         self._code = code
@@ -79,7 +80,7 @@ class _Watermarking:
         self.frames_without = 0
 
     def apply(self, samples: Samples) -> Samples:
-        """Return a frame with the watermark. The previous frame's pattern is tried first: a new one would flicker."""
+        """Watermark a frame. The previous frame's pattern is tried first, because a new pattern would flicker."""
         if self._change is not None and self._change.shape[:2] == samples.shape[:2]:
             marked = _changed(samples, self._change)
             if self._is_sturdy(_pixels_of(marked)):
@@ -93,7 +94,7 @@ class _Watermarking:
             return samples
 
     def survival(self, samples: Samples) -> Survival:
-        """Tell whether the watermark can be read, and whether it would outlast another lossy copy."""
+        """Report whether the watermark is readable, and whether it would survive another lossy copy."""
         pixels = _pixels_of(samples)
         if self._watermarks.read(pixels) != self._code:
             return Survival.LOST
@@ -139,7 +140,7 @@ def _array_of(pixels: Pixels) -> Samples:
 
 
 def _changed(samples: Samples, change: Samples) -> Samples:
-    """Return samples that show a change, which is given in levels of 8 bits. Alpha and hidden colours stay."""
+    """Add `change`, in 8-bit levels, to the visible colours. Alpha and fully transparent pixels are not changed."""
     found, full = samples.copy(), np.iinfo(samples.dtype).max
     rows = max(1, STRIP_PIXELS // samples.shape[1])
     for top in range(0, len(samples), rows):

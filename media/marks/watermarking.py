@@ -1,6 +1,6 @@
-"""What marking and production need of a watermark, whichever kind it is, and facechain's own kind.
+"""Defines the interface that all watermark algorithms share, and implements it for facechain's own watermark.
 
-Owns no pattern: `watermark` and `trustmark` do.
+The algorithms themselves are in `media.watermark.embedding` and `media.marks.trustmark`.
 """
 
 from __future__ import annotations
@@ -18,38 +18,36 @@ from .manifest import WATERMARK
 
 
 class Watermarks(Protocol):
-    """A kind of watermark that carries 8 bytes."""
+    """A watermark algorithm that embeds and reads an 8-byte code."""
 
     @property
     def field(self) -> str:
-        """What the registration in a manifest calls these bytes."""
+        """The key under which a manifest's registration assertion stores this kind of watermark code."""
 
     def check_size(self, width: int, height: int) -> None:
-        """Refuse pictures that are too small (MarkError)."""
+        """Raise MarkError if an image of this size cannot carry the watermark."""
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        """Return a picture with one that was read back; MarkError when it cannot carry it, or has one."""
+        """Embed `code` and verify it. Raise MarkError if the image cannot carry a watermark or already has one."""
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """Return what that of a finished picture says."""
+        """Return the code in a watermarked image that was not cropped or rotated, or None."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnWatermarks:
-    """Those that every node reads."""
+    """facechain's own watermark, which every node can read without a trained model."""
 
     field: str = WATERMARK
 
     def check_size(self, width: int, height: int) -> None:
-        """See `watermark.check_size`."""
         check_size(width, height)
 
     def embed(self, pixels: Pixels, code: bytes) -> Pixels:
-        """See `watermark.embed`."""
         return embed(pixels, code)
 
     def read(self, pixels: Pixels) -> bytes | None:
-        """See `media.watermark`; of pictures that were neither cut nor turned."""
+        """Return the code in an image that was not cropped or rotated, or None."""
         found = read_whole(pixels) if min(pixels.width, pixels.height) >= LEAST_SIDE else None
         return None if found is None else found.code
 
@@ -58,7 +56,7 @@ OWN: Final = OwnWatermarks()
 
 
 def embed_in(image: NDArray[np.uint8], code: bytes, watermarks: Watermarks = OWN) -> NDArray[np.uint8]:
-    """Return an image of shape (height, width, 3) with a watermark; see `Watermarks.embed`."""
+    """Embed a watermark in an array of shape (height, width, 3). See `Watermarks.embed`."""
     height, width = image.shape[:2]
     pixels = Pixels(width=width, height=height, rgb=image.tobytes(), media_type="")
     return np.frombuffer(watermarks.embed(pixels, code).rgb, np.uint8).reshape(image.shape)

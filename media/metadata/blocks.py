@@ -1,8 +1,6 @@
-"""The blocks of metadata in an image file: XMP packets, EXIF, and plain text.
+"""Finds and replaces the metadata blocks of an image file in any format: XMP packets, EXIF and plain text.
 
-Owns where they lie in each format, and how one is replaced where it is. It decodes no pixel, so the size of the image does
-not matter.
-
+No pixels are decoded, so the size of the image does not matter.
 Source: XMP specification, part 3, section 1.
 """
 
@@ -39,25 +37,25 @@ EXIF_NAME: Final = b"Exif\0\0"
 GIF_XMP: Final = b"\x21\xff\x0bXMP DataXMP"
 
 BLOCKS_MAX: Final = 1_024
-"""Blocks that are read of one file."""
+"""Most metadata blocks read from one file."""
 
 _DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
-"""A part of an extended packet has the packet's MD5 digest in hex, then its length and the part's offset."""
+"""End of the 32-digit MD5 in a JPEG's extended XMP segment. The packet's length and the segment's offset follow."""
 _PART_BYTES: Final = 65_400
 
 
 class Kind(Enum):
-    """What a block holds."""
+    """The type of a metadata block."""
 
     XMP = auto()
     EXIF = auto()
-    """A TIFF structure. A TIFF file is its own EXIF block."""
+    """EXIF, which is a TIFF structure. A whole TIFF file counts as its own EXIF block."""
     TEXT = auto()
     """A text chunk of a PNG, or a comment of a JPEG."""
 
 
 class Splice(NamedTuple):
-    """Bytes that take the place of `data[start:end]`."""
+    """An edit to a file: `new` replaces `data[start:end]`."""
 
     start: int
     end: int
@@ -66,18 +64,18 @@ class Splice(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Block:
-    """One block of metadata."""
+    """One XMP packet, EXIF block or text field in an image file."""
 
     kind: Kind
     content: bytes
     replace: Callable[[bytes], Sequence[Splice]]
-    """Returns the changes to the file that give the block another content. EXIF must keep its length."""
+    """A function from new content to the splices that write it into the file. EXIF must keep its length."""
     key: str = ""
-    """The keyword of text; `Comment` in a JPEG."""
+    """The keyword of a PNG text chunk, or `Comment` for a JPEG comment."""
     is_complete: bool = True
-    """False when the content is only a beginning, because the rest is damaged or inflates beyond the limit."""
+    """False if `content` is truncated, because the block is damaged or decompresses beyond the limit."""
     is_extension: bool = False
-    """The part of a JPEG's XMP that did not fit into its main packet."""
+    """True for a JPEG's extended XMP, the part that did not fit into the main packet."""
 
 
 class PacketTooLarge(MarkError):
@@ -85,7 +83,7 @@ class PacketTooLarge(MarkError):
 
 
 def find_blocks(data: bytes) -> Iterator[Block]:
-    """Yield the blocks of an image file, as far as it can be walked; none for other bytes."""
+    """Yield the metadata blocks of an image file, stopping silently at damage. A non-image has none."""
     found = format_of(data)
     if found in _FINDERS:
         with suppress(DecodeError):
@@ -98,10 +96,10 @@ def find_packets(data: bytes) -> list[bytes]:
 
 
 def edit_blocks(data: bytes, kind: Kind, edit: Callable[[Block], bytes]) -> bytes:
-    """Return a file whose blocks of one kind have the content that `edit` returns; empty text is removed.
+    """Replace the content of each block of one kind with `edit(block)`. Empty text removes the block.
 
-    Of a block that was read in part, only the removal is possible. A change of extended XMP also
-    changes the main packet, so extensions have a pass of their own.
+    A truncated block can only be removed. Changing extended XMP also changes the main packet, so extensions
+    are edited in a second pass.
     """
     for is_extension in (False, True) if kind is Kind.XMP else (False,):
         splices: list[Splice] = []
@@ -115,10 +113,10 @@ def edit_blocks(data: bytes, kind: Kind, edit: Callable[[Block], bytes]) -> byte
 
 
 def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
-    """Return a file with these changes, and with the lengths and offsets that depend on them.
+    """Apply splices to a file, and update the RIFF length of a WebP or the MPF index of a JPEG.
 
     Raises:
-        MarkError: two of them overlap, as they do when blocks share their bytes.
+        MarkError: two splices overlap, which happens when blocks share their bytes.
     """
     if not splices:
         return data
@@ -138,12 +136,12 @@ def apply_splices(data: bytes, splices: Sequence[Splice]) -> bytes:
 
 
 def png_packet(packet: bytes) -> bytes:
-    """Return the chunk in which a PNG holds XMP: not compressed, and in no language."""
+    """Wrap an XMP packet in an uncompressed PNG iTXt chunk."""
     return chunks.png_chunk(b"iTXt", PNG_XMP.encode() + bytes(5) + packet)
 
 
 def jpeg_packet(packet: bytes) -> bytes:
-    """Return the segment in which a JPEG holds XMP; PacketTooLarge."""
+    """Wrap an XMP packet in a JPEG APP1 segment. Raise PacketTooLarge if it does not fit."""
     if len(packet) > JPEG_XMP_BYTES_MAX:
         packet = without_padding(packet)
     if len(packet) > JPEG_XMP_BYTES_MAX:
@@ -154,12 +152,12 @@ def jpeg_packet(packet: bytes) -> bytes:
 
 
 def _whole(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
-    """Return what replaces a whole chunk with framed content, or removes it when the content is empty."""
+    """Return a `Block.replace` function that swaps the chunk for `frame(content)`, or deletes it for empty content."""
     return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
 
 
 def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> Block:
-    """Return EXIF without the name that JPEG requires before it, and that some writers put into other formats, too."""
+    """Return an EXIF block without its "Exif" prefix, which JPEG requires and some writers add to other formats too."""
     name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
     replace = _whole(chunk, lambda new: frame(name + new))
     return Block(kind=Kind.EXIF, content=content[len(name) :], replace=replace)
@@ -232,7 +230,7 @@ def _in_jpeg(data: bytes) -> Iterator[Block]:
 
 
 def _replace_extension(data: bytes, digest: bytes, parts: Sequence[Chunk], packet: bytes) -> list[Splice]:
-    """Return the changes for another extended packet, which the main one names by its digest."""
+    """Return the splices that replace a JPEG's extended XMP and update its digest in the main packet."""
     new = hashlib.md5(packet, usedforsecurity=False).hexdigest().upper().encode()
     head = JPEG_EXTENDED_XMP + new + struct.pack(">I", len(packet))
     segments = b"".join(
@@ -251,7 +249,7 @@ def _in_tiff(data: bytes) -> Iterator[Block]:
     tiff = Tiff.of(data)
     if tiff is None:
         return
-    room = len(data)  # pages may all point to the same bytes
+    room = len(data)  # limit the total, since all pages may point to the same bytes
     for page in tiff.pages():
         field = page.fields.get(XMP_TAG)
         if field is not None and (room := room - (field.end - field.start)) >= 0:
@@ -274,7 +272,7 @@ def _replace_field(tiff: Tiff, field: Field, packet: bytes) -> list[Splice]:
 
 
 def _in_media(data: bytes) -> Iterator[Block]:
-    room = len(data)  # items may all point to the same bytes
+    room = len(data)  # limit the total, since all items may point to the same bytes
     for item in find_items(data):
         if not (item.is_xmp or item.type == b"Exif"):
             continue
@@ -291,7 +289,7 @@ def _in_media(data: bytes) -> Iterator[Block]:
 
 
 def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[Splice]:
-    """Return the changes that overwrite an item, or move it to a new box at the end of the file when it has grown."""
+    """Return the splices that overwrite an AVIF or HEIC item, or move it to a new box at the end if it has grown."""
     content, splices = head + content, []
     if len(content) <= sum(extent.length.value for extent in item.extents):
         for extent in item.extents:
@@ -303,7 +301,7 @@ def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[
     if len(item.extents) != 1 or not item.is_in_file or is_open_ended:
         raise PacketTooLarge("the file's layout leaves no room for a longer XMP packet")
     (extent,) = item.extents
-    # Without a field for the extent's offset, the item starts at its base.
+    # If the extent has no offset field, its position is stored in the base offset.
     place, base = (
         (extent.offset, extent.base.value) if extent.offset.end > extent.offset.start else (extent.base, 0)
     )
@@ -316,7 +314,7 @@ def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[
 
 
 def _in_gif(data: bytes) -> Iterator[Block]:
-    """Yield the packet of an application extension: it is stored as it is, before a trailer that starts 01 FF FE."""
+    """Yield the XMP in a GIF's application extension. It is stored raw, before a trailer that starts 01 FF FE."""
     start = data.find(GIF_XMP) + len(GIF_XMP)
     end = data.find(b"\x01\xff\xfe", start)
     if len(GIF_XMP) <= start <= end:

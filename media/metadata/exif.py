@@ -1,7 +1,6 @@
-"""The fields of EXIF that hold text, and their removal.
+"""Reads and removes the text fields of EXIF.
 
-Owns their names and encodings. A field is removed where it is, so that no offset changes and a maker's note stays valid.
-
+A field is blanked in place, so that no offset changes and a maker note stays valid.
 Source: EXIF 2.32, sections 4.6.4 and 4.6.5.
 """
 
@@ -18,7 +17,7 @@ EXIF_DIRECTORY: Final = 0x8769
 USER_COMMENT: Final = 0x9286
 MAKER_NOTE: Final = 0x927C
 WINDOWS_TAGS: Final = range(0x9C9B, 0x9CA0)
-"""Fields that Windows writes in UTF-16."""
+"""The EXIF tags XPTitle to XPSubject, which Windows writes in UTF-16."""
 
 NAMES: Final[Mapping[int, str]] = MappingProxyType(
     {
@@ -38,10 +37,10 @@ NAMES: Final[Mapping[int, str]] = MappingProxyType(
         0x9C9F: "XPSubject",
     }
 )
-"""Other fields are named by their tag, as in `0x010c`."""
+"""The names of EXIF text fields by tag. Other fields are named by their tag in hex, such as `0x010c`."""
 
 TEXT_BYTES_MAX: Final = 2**24
-"""Of all text that is read of one block: fields may all point to the same bytes."""
+"""Limit on the total text read from one EXIF block, since all fields may point to the same bytes."""
 
 
 def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
@@ -53,7 +52,7 @@ def exif_texts(data: bytes) -> Iterator[tuple[str, str]]:
 
 
 def without_texts(exif: bytes, is_removed: Callable[[str, str], bool]) -> bytes:
-    """Return EXIF of the same length without the fields whose name and text are chosen; their bytes become zeros."""
+    """Remove the text fields for which `is_removed(name, text)` is true. Their bytes are zeroed, so the length stays."""
     tiff = Tiff.of(exif)
     if tiff is None:
         return exif
@@ -89,7 +88,8 @@ def _decoded(tag: int, value: bytes) -> str:
     if tag in WINDOWS_TAGS:
         return value.decode("utf-16-le", "replace")
     if tag == USER_COMMENT and value.startswith(b"UNICODE\0"):
-        # Writers disagree on the byte order, whatever that of the block is. Most text is ASCII, whose high bytes are zero.
+        # Writers disagree on the byte order, regardless of the block's. Guess it: most text is ASCII, whose
+        # high bytes are zero.
         text = value[8:]
         is_little = text.startswith(b"\xff\xfe") or text[1::2].count(0) > text[::2].count(0)
         return text.decode("utf-16-le" if is_little else "utf-16-be", "replace")

@@ -1,6 +1,4 @@
-"""The items of an AVIF or HEIC file, among which are its XMP and EXIF.
-
-Owns where an item's bytes lie, and how they are replaced.
+"""Locates the items of an AVIF or HEIC file, which include its images, XMP and EXIF.
 
 Source: ISO/IEC 14496-12, sections 8.11.3 (`iloc`) and 8.11.6 (`iinf`).
 """
@@ -15,11 +13,11 @@ from typing import Final, NamedTuple
 from ..files.chunks import Chunk, media_boxes
 
 ITEMS_MAX: Final = 4_096
-"""Items, and pieces of items, that are read of one file."""
+"""Most items, and most extents, read from one file."""
 
 
 class Number(NamedTuple):
-    """A big-endian number, and where it is stored."""
+    """A big-endian integer field and its position in the file, so that it can be overwritten."""
 
     value: int
     start: int
@@ -28,7 +26,7 @@ class Number(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Extent:
-    """One piece of an item; it starts `offset` bytes after `base`."""
+    """One contiguous byte range of an item. It starts `offset` bytes after `base`."""
 
     base: Number
     offset: Number
@@ -36,29 +34,27 @@ class Extent:
 
     @property
     def start(self) -> int:
-        """Where it starts in the file."""
         return self.base.value + self.offset.value
 
     @property
     def end(self) -> int:
-        """Where it ends in the file."""
         return self.start + self.length.value
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Item:
-    """One image or block of metadata."""
+    """One image or metadata block in an AVIF or HEIC file."""
 
     type: bytes
-    """Four letters, such as `av01`, `Exif` or `mime`."""
+    """The four-letter item type, such as `av01`, `Exif` or `mime`."""
     is_xmp: bool
     extents: tuple[Extent, ...]
     is_in_file: bool
-    """Its offsets count from the start of the file, not from a box."""
+    """True if the item's offsets count from the start of the file, and not from the `idat` box."""
 
 
 def inner_boxes(data: bytes, *path: bytes) -> Iterator[Chunk]:
-    """Yield the boxes inside the box to which these names lead; DecodeError when there are too many."""
+    """Yield the children of the box at `path`, a sequence of nested box types. Too many boxes raise DecodeError."""
     start, end = 0, len(data)
     for name in path:
         box = next(
@@ -74,7 +70,7 @@ def inner_boxes(data: bytes, *path: bytes) -> Iterator[Chunk]:
 
 
 def find_items(data: bytes) -> Iterator[Item]:
-    """Yield the items of a file; DecodeError when it has too many boxes."""
+    """Yield the items of an AVIF or HEIC file. Too many boxes raise DecodeError."""
     boxes = {box.name: box for box in inner_boxes(data, b"meta")}
     if b"iinf" not in boxes or b"iloc" not in boxes:
         return
@@ -92,7 +88,7 @@ def find_items(data: bytes) -> Iterator[Item]:
 
 
 def _places(data: bytes, box: Chunk, own_data: int) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
-    """Yield each item's id with its extents, and whether they count from the start of the file."""
+    """Parse the `iloc` box, yielding (item id, (extents, whether offsets count from the start of the file))."""
     at, room = box.end - len(box.content), ITEMS_MAX
 
     def take(size: int) -> Number:
@@ -105,7 +101,7 @@ def _places(data: bytes, box: Chunk, own_data: int) -> Iterator[tuple[int, tuple
     for _ in range(min(take(id_bytes).value, ITEMS_MAX)):
         item = take(id_bytes).value
         method = take(2 if version else 0).value & 15
-        take(2)  # the file that holds it
+        take(2)  # skip data_reference_index
         base = take(sizes >> 4 & 15)
         if method == 1:
             base = base._replace(value=base.value + own_data)

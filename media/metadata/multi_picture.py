@@ -1,8 +1,7 @@
-"""The index of a JPEG that has further images behind its first one, such as an HDR gain map.
+"""Repairs the MPF index of a JPEG that has further images, such as an HDR gain map, after its first one.
 
-Owns the repair of that index after the first image has changed its length.
-
-Source: CIPA DC-007 (Multi-Picture Format), section 5.2.3.3.
+The index stores lengths and offsets, which become wrong when the first image changes its length.
+Source: CIPA DC-007, section 5.2.3.3.
 """
 
 from __future__ import annotations
@@ -20,19 +19,19 @@ ENTRY_BYTES: Final = 16
 
 
 def find_index(data: bytes) -> Chunk | None:
-    """Return the segment with the index; None for other files."""
+    """Return a JPEG's MPF index segment, or None if the file has none."""
     if format_of(data) is not JPEG:
         return None
     return next((item for item in jpeg_segments(data) if item.name == APP2 and item.begins(NAME)), None)
 
 
 def first_image_end(data: bytes) -> int:
-    """Return where the first image of a JPEG ends, and its trailer starts."""
+    """Return the offset at which a JPEG's first image ends and any appended data starts."""
     return next((item.end for item in jpeg_segments(data) if item.name == END_OF_IMAGE), len(data))
 
 
 def realign(changed: bytes, original: bytes) -> bytes:
-    """Return a JPEG whose index is right again. It must have the index and the trailer of `original`."""
+    """Correct the MPF index of an edited JPEG, which must still have the index and appended images of `original`."""
     new, old = find_index(changed), find_index(original)
     if new is None or old is None:
         return changed
@@ -50,7 +49,7 @@ def realign(changed: bytes, original: bytes) -> bytes:
 
 
 def with_index_of(data: bytes, other: bytes) -> bytes:
-    """Return a JPEG with the index of another one, which has the same length."""
+    """Return `data` with the MPF index segment of the JPEG `other`. Both segments must have the same length."""
     own, wanted = find_index(data), find_index(other)
     if own is None or wanted is None:
         return data

@@ -1,7 +1,6 @@
-"""The directories of a TIFF structure, which is also the form of EXIF and of a JPEG's multi-picture index.
+"""Parses and builds the directories (IFDs) of a TIFF structure, the format also used by EXIF and JPEG's MPF index.
 
-Owns where fields and their values lie. Fields and directories that point outside the data are skipped.
-
+Fields and directories that point outside the data are skipped.
 Sources: TIFF 6.0, section 2; BigTIFF; EXIF 2.32, section 4.6.3.
 """
 
@@ -45,7 +44,7 @@ SUBDIRECTORIES: Final = frozenset({0x8769, 0x8825, 0xA005})
 """Tags that point to the EXIF, GPS and interoperability directories."""
 
 FIELDS_MAX: Final = 1_024
-"""Fields that are read of one directory."""
+"""Most fields read from one TIFF directory."""
 DIRECTORIES_MAX: Final = 1_024
 
 _HEADERS: Final = {
@@ -57,64 +56,64 @@ _HEADERS: Final = {
 
 
 class Field(NamedTuple):
-    """One entry of a directory."""
+    """One entry of a TIFF directory, with the byte range of its value."""
 
     tag: int
     type: int
     at: int
-    """Where the entry is."""
+    """The offset of the directory entry itself."""
     start: int
-    """Where its value is, inside the entry or elsewhere."""
+    """The offset of the field's value, which is inside the entry if it fits there."""
     end: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Directory:
-    """One image file directory."""
+    """One TIFF image file directory (IFD). `at` is its offset, and `following` the offset of the next one."""
 
     at: int
     end: int
-    """Where it ends, after the pointer to the next one."""
+    """The offset just past the directory, including its pointer to the next one."""
     fields: Mapping[int, Field]
     following: int
 
     @property
     def is_manifest_only(self) -> bool:
-        """Whether it is no image: in a file of several pages, C2PA gives the manifest a last directory of its own."""
+        """Whether the directory holds only a C2PA manifest and no image, as the last one of a multi-page TIFF may."""
         return self.fields.keys() == {C2PA_TAG}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tiff:
-    """Bytes that start with a TIFF header."""
+    """A TIFF or BigTIFF structure, with methods to read and encode its directories."""
 
     data: bytes
     order: str
-    """Byte order, as `struct` writes it."""
+    """The byte order as a `struct` prefix: `<` or `>`."""
     is_big: bool
 
     @classmethod
     def of(cls, data: bytes) -> Tiff | None:
-        """Return the structure of these bytes; None when they have no TIFF header."""
+        """Parse the TIFF header of `data`, or return None if it has none."""
         header = _HEADERS.get(data[:4])
         return None if header is None else cls(data=data, order=header[0], is_big=header[1])
 
     @property
     def word_bytes(self) -> int:
-        """The size of an offset, which is also where the header has the offset of the first directory."""
+        """The size of an offset (4, or 8 in BigTIFF), and also where the header points to the first directory."""
         return 8 if self.is_big else 4
 
     @property
     def entry_bytes(self) -> int:
-        """The size of one entry."""
+        """The size of one directory entry."""
         return 4 + 2 * self.word_bytes
 
     def number(self, start: int, size: int) -> int:
-        """Return the unsigned number at this place."""
+        """Read an unsigned integer of `size` bytes at the offset `start`."""
         return int.from_bytes(self.data[start : start + size], "little" if self.order == "<" else "big")
 
     def first_number(self, field: Field) -> int:
-        """Return the first value of a field of whole numbers."""
+        """Return the first value of an integer field."""
         return self.number(field.start, TYPE_BYTES[field.type])
 
     def value(self, field: Field) -> bytes:
@@ -122,21 +121,21 @@ class Tiff:
         return self.data[field.start : field.end]
 
     def word(self, number: int) -> bytes:
-        """Return an offset or a count as it is stored."""
+        """Encode an offset or a count in this file's byte order and word size."""
         return struct.pack(self.order + ("Q" if self.is_big else "I"), number)
 
     def entry(self, tag: int, kind: int, size: int, value: bytes) -> bytes:
-        """Return an entry for a value of `size` bytes; `value` is the value itself if it fits, else its offset."""
+        """Encode an entry for a value of `size` bytes. `value` is the value itself if it fits, else its offset."""
         head = struct.pack(self.order + "HH", tag, kind) + self.word(size // TYPE_BYTES[kind])
         return head + value.ljust(self.word_bytes, b"\0")
 
     def table(self, entries: Mapping[int, bytes], following: int) -> bytes:
-        """Return a directory of these entries, which are given by tag."""
+        """Encode a directory from its encoded entries, keyed by tag, and the offset of the next directory."""
         count = struct.pack(self.order + ("Q" if self.is_big else "H"), len(entries))
         return count + b"".join(entries[tag] for tag in sorted(entries)) + self.word(following)
 
     def entries(self, directory: Directory) -> dict[int, bytes]:
-        """Return the entries of a directory as they are stored, by tag."""
+        """Return the raw bytes of a directory's entries, keyed by tag."""
         return {
             tag: self.data[item.at : item.at + self.entry_bytes] for tag, item in directory.fields.items()
         }
@@ -156,7 +155,7 @@ class Tiff:
         return Directory(at=at, end=end + word, fields=fields, following=self.number(end, word))
 
     def pages(self) -> Iterator[Directory]:
-        """Yield the chain of directories that starts at the header, each once."""
+        """Yield the linked list of top-level directories, stopping if it loops."""
         at, seen = self.number(self.word_bytes, self.word_bytes), {0}
         while at not in seen and at < len(self.data) and len(seen) <= DIRECTORIES_MAX:
             seen.add(at)

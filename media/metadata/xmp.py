@@ -1,9 +1,8 @@
-"""The properties of an XMP packet, and edits that leave every other byte of it as it is.
+"""Reads, adds and removes the properties of an XMP packet, leaving all other bytes unchanged.
 
-Owns the forms in which RDF writes a property: as an attribute, an element, `rdf:resource` or a list. Generators write packets
-that no XML parser accepts, such as prompts with a bare `<` or `&`, so this module scans instead of parsing. Properties inside
-a structure, such as the history of an ingredient, describe something else and are not listed.
-
+RDF can write a property as an attribute, an element, `rdf:resource` or a list. Generators write packets that
+no XML parser accepts, such as prompts with a bare `<` or `&`, so this module scans instead of parsing.
+Properties nested in a structure, such as an ingredient's history, describe something else and are not listed.
 Source: ISO 16684-1, section 7.
 """
 
@@ -17,7 +16,7 @@ from itertools import islice
 from typing import Final
 
 PROPERTIES_MAX: Final = 2**14
-"""Tags and attributes that are scanned in one packet, not counting those inside a property."""
+"""Most tags and attributes scanned in one XMP packet, not counting those inside a property."""
 VALUES_MAX: Final = 256
 
 EMPTY_PACKET: Final = (
@@ -39,18 +38,18 @@ _PADDING: Final = re.compile(rb"\s++(<\?xpacket end)?")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Property:
-    """One property of the image; `packet[start:end]` is all of it."""
+    """One top-level XMP property. `packet[start:end]` is its complete markup."""
 
     name: str
-    """Without the prefix of its namespace."""
+    """The property's name without its namespace prefix."""
     values: tuple[str, ...]
-    """Its text, or the texts inside a list or structure."""
+    """The property's text, or the texts inside it if it is a list or structure."""
     start: int
     end: int
 
 
 def properties(packet: bytes) -> Iterator[Property]:
-    """Yield the properties of a packet in UTF-8."""
+    """Yield the top-level properties of a UTF-8 XMP packet."""
     return filter(None, islice(_scan(packet), PROPERTIES_MAX))
 
 
@@ -62,7 +61,7 @@ def read_property(packet: bytes, name: str) -> list[str]:
 
 
 def without(packet: bytes, removed: Iterable[Property]) -> bytes:
-    """Return a packet without some of its properties, which are given in its order."""
+    """Cut properties out of a packet. `removed` must be in the order in which they appear."""
     kept, at = [], 0
     for item in removed:
         kept.append(packet[at : item.start])
@@ -71,7 +70,7 @@ def without(packet: bytes, removed: Iterable[Property]) -> bytes:
 
 
 def with_property(packet: bytes, namespace: str, name: str, value: str) -> bytes | None:
-    """Return a packet with one more property, whose `name` has a prefix; None when the packet is damaged."""
+    """Add a property, whose `name` includes its prefix, to a packet. Return None if the packet is damaged."""
     if b"Description" not in packet and _RDF_END.search(packet) is None and not any(properties(packet)):
         packet = EMPTY_PACKET
     ends = [found.start() for found in _RDF_END.finditer(packet)]
@@ -80,7 +79,7 @@ def with_property(packet: bytes, namespace: str, name: str, value: str) -> bytes
     about = re.search(rb"""\s[\w.-]++:about\s*+=\s*+("[^"<]*+"|'[^'<]*+')""", packet)
     description = b'<rdf:Description xmlns:rdf="%s" rdf:about=%s xmlns:%s="%s" %s="%s"/>' % (
         b"http://www.w3.org/1999/02/22-rdf-syntax-ns#",
-        b'""' if about is None else about[1],  # all descriptions must be about the same thing
+        b'""' if about is None else about[1],  # XMP requires the same rdf:about on all descriptions
         name.partition(":")[0].encode(),
         namespace.encode(),
         name.encode(),
@@ -90,12 +89,12 @@ def with_property(packet: bytes, namespace: str, name: str, value: str) -> bytes
 
 
 def without_padding(packet: bytes) -> bytes:
-    """Return a packet without the white space that writers leave at its end for later edits."""
+    """Strip the white space that writers leave at the end of an XMP packet for later edits."""
     return _PADDING.sub(lambda found: found[1] or found[0], packet)
 
 
 def as_utf8(packet: bytes) -> bytes:
-    """Return a packet in UTF-8, without the zeros that some writers append; XMP may also be in UTF-16."""
+    """Convert an XMP packet from UTF-16 to UTF-8 if necessary, and strip the zeros that some writers append."""
     if packet[:2] in {b"\xfe\xff", b"\0<"}:
         packet = packet.decode("utf-16-be", "replace").removeprefix("\ufeff").encode()
     elif packet[:2] in {b"\xff\xfe", b"<\0"}:

@@ -1,4 +1,7 @@
-"""Copies of transparent images that were flattened on a colour other than white, on which they are registered."""
+"""Helps to match copies of transparent images that were flattened onto a colour other than white.
+
+Transparent images are registered as if they lay on white.
+"""
 
 from __future__ import annotations
 
@@ -9,15 +12,15 @@ from .image import Pixels
 from .samples import OPAQUE, Samples
 
 BLACK_MAX: Final = 6
-"""Brightest sample of a black background; JPEG files need some room."""
+"""Pixels with no channel above this value count as black background, allowing for JPEG noise."""
 
 BLACK_EDGE_SHARE_MIN: Final = 0.5
 SIDE_PIXELS: Final = 1_024
-"""Of a larger image, only every n-th sample is used."""
+"""Larger images are subsampled to at most this many pixels a side."""
 
 
 def black_as_white(samples: Samples) -> Samples | None:
-    """Return a small copy of an RGB image with white in place of black; None unless most of its edge is black."""
+    """Return a small copy of an RGB image with black replaced by white, or None unless most of its edge is black."""
     import numpy as np
 
     if (_edge(samples).max(axis=1) <= BLACK_MAX).mean() < BLACK_EDGE_SHARE_MIN:
@@ -28,7 +31,7 @@ def black_as_white(samples: Samples) -> Samples | None:
 
 
 def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
-    """Return a transparent image laid over the usual colour of the other's edge; None if that changes nothing."""
+    """Flatten a transparent image onto the median edge colour of `other`. Return None if that changes nothing."""
     import numpy as np
 
     if transparent.alpha is None or other.alpha is not None:
@@ -42,7 +45,7 @@ def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
     samples = darkening[np.frombuffer(transparent.alpha, np.uint8)].reshape(-1)
     np.subtract(
         np.frombuffer(transparent.rgb, np.uint8), samples, out=samples
-    )  # white added at least as much
+    )  # cannot underflow: flattening onto white added at least as much
     return Pixels(width=transparent.width, height=transparent.height, rgb=samples.tobytes(), media_type="")
 
 

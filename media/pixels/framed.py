@@ -1,8 +1,8 @@
-"""The picture inside a picture: behind a plain border, or on a page with text around it.
+"""Locates an image inside a larger one, for example within a plain border or in a screenshot of a page.
 
-Owns the search for its rectangle. The ground is one colour. Where whole lines of a part show nothing else, they divide
-it, first from top to bottom, then from left to right, and so on; what has the longest shorter side in the end is the
-picture, since text falls apart into its lines.
+The background is assumed to be one colour. The image is split recursively along rows and columns that show
+only background (an XY-cut). The region whose shorter side is longest wins, because text falls apart into thin
+lines.
 """
 
 from __future__ import annotations
@@ -16,29 +16,29 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 Box = tuple[int, int, int, int]
-"""Top, bottom, left, right; the second and the fourth are behind the last sample."""
+"""A rectangle as (top, bottom, left, right), with bottom and right exclusive."""
 
 SIDE_MIN: Final = 16
-"""Shortest side of a picture that is looked for."""
+"""The shortest side, in pixels, that an inner image may have."""
 
 SHARE_MIN: Final = 1 / 32
-"""Nor is it shorter than this share of the whole picture's longer side."""
+"""An inner image's sides must be at least this fraction of the whole image's longer side."""
 
 SAMPLES_A_SIDE: Final = 512
-"""Of a larger picture, every second or n-th sample is looked at first."""
+"""Larger images are first searched in a subsampled copy of about this many pixels a side."""
 
 TONES: Final = 16
-"""Steps of each channel when colours are counted."""
+"""The number of histogram bins per channel for finding the most common colour."""
 
 TOLERANCE: Final = 10
-"""Difference in any channel up to which a sample still has the colour of the ground; JPEG files need some."""
+"""A pixel counts as background if each channel is within this many levels of it, allowing for JPEG noise."""
 
 SPECKS: Final = 0.01
-"""Share of other samples that a line of the ground may have."""
+"""A row or column still counts as background if at most this fraction of its pixels differs."""
 
 
 def find_framed(samples: NDArray[np.uint8]) -> tuple[Box, ...]:
-    """Return where a picture may lie in one of shape (height, width, 3): at most one place for each likely ground."""
+    """Return candidate rectangles of an inner image in an RGB array: at most one for each likely background colour."""
     step = max(1, max(samples.shape[:2]) // SAMPLES_A_SIDE)
     coarse = samples[::step, ::step]
     found: dict[Box, None] = {}
@@ -51,7 +51,7 @@ def find_framed(samples: NDArray[np.uint8]) -> tuple[Box, ...]:
 
 
 def _grounds(samples: NDArray[np.uint8]) -> Iterator[NDArray[np.int16]]:
-    """Yield the most common colour along the outer edge, and that of the whole picture if it is another."""
+    """Yield likely background colours: the most common on the edge, and the most common overall if it differs."""
     import numpy as np
 
     edge = np.concatenate([samples[0], samples[-1], samples[:, 0], samples[:, -1]])
@@ -63,7 +63,7 @@ def _grounds(samples: NDArray[np.uint8]) -> Iterator[NDArray[np.int16]]:
 
 
 def _most_common(colours: NDArray[np.uint8]) -> NDArray[np.int16]:
-    """Return the mean of the colours in the fullest of the boxes into which they are sorted."""
+    """Return the mean colour of the fullest histogram bin."""
     import numpy as np
 
     red, green, blue = (colours // (256 // TONES)).astype(np.intp).T
@@ -74,19 +74,19 @@ def _most_common(colours: NDArray[np.uint8]) -> NDArray[np.int16]:
 
 
 def _differs(samples: NDArray[np.uint8], ground: NDArray[np.int16]) -> Any:
-    """Tell of each sample whether it has another colour than the ground."""
+    """Return a boolean mask of the pixels that differ from the background colour."""
     import numpy as np
 
     low, high = (np.clip(ground + end, 0, 255).astype(np.uint8) for end in (-TOLERANCE, TOLERANCE))
     found = np.zeros(samples.shape[:2], dtype=np.bool_)
     for channel in range(3):
-        # What is below the lowest wraps around and is above the span as well.
+        # Values below `low` wrap around in uint8, so one comparison tests both bounds.
         found |= samples[..., channel] - low[channel] > high[channel] - low[channel]
     return found
 
 
 def _largest(differs: Any, side_min: float) -> Box | None:
-    """Return the part with the longest shorter side that no line of the ground divides; None when all are small."""
+    """Return the indivisible region whose shorter side is longest, or None if all are smaller than `side_min`."""
     best: Box | None = None
     waiting: list[tuple[Box, int, int]] = [((0, differs.shape[0], 0, differs.shape[1]), 0, 0)]
     while waiting:
@@ -103,7 +103,7 @@ def _largest(differs: Any, side_min: float) -> Box | None:
 
 
 def _divide(differs: Any, box: Box, axis: int) -> list[Box]:
-    """Cut a part at the lines of the ground: its rows (axis 0) or its columns."""
+    """Split a region at the rows (axis 0) or columns (axis 1) that show only background."""
     import numpy as np
 
     top, bottom, left, right = box
@@ -116,7 +116,7 @@ def _divide(differs: Any, box: Box, axis: int) -> list[Box]:
 
 
 def _refine(samples: NDArray[np.uint8], ground: NDArray[np.int16], box: Box, step: int) -> Box:
-    """Return a place that was found among every n-th sample, to the sample."""
+    """Convert a rectangle found in the subsampled image to exact pixel coordinates."""
     height, width = samples.shape[:2]
     top, bottom, left, right = box[0] * step, (box[1] - 1) * step + 1, box[2] * step, (box[3] - 1) * step + 1
     rows, columns = slice(top, bottom), slice(left, right)

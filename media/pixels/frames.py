@@ -1,4 +1,4 @@
-"""The frames of an image file, whatever its format, within the limits of `limits`."""
+"""Decodes the frames or pages of an image file in any supported format, enforcing the size limits in `limits`."""
 
 from __future__ import annotations
 
@@ -37,19 +37,19 @@ __all__ = [
 ]
 
 AS_STORED: Final = frozenset({PNG, WEBP, GIF})
-"""Formats whose pixels are registered as they are stored; others are turned as their metadata asks for."""
+"""The formats that are registered as stored, ignoring EXIF orientation. Other formats are rotated upright first."""
 
 LARGE_PIXELS: Final = 2**24
-"""Pixels above which decoding an image takes more than about 120 MB."""
+"""Decoding an image with more pixels than this takes more than about 120 MB."""
 
 TIFF_SUBFILE: Final = 254
 TIFF_REDUCED: Final = 1
-"""TIFF tag NewSubfileType, and its bit for a smaller version of another image in the file."""
+"""The bit of the TIFF tag NewSubfileType that marks a thumbnail of another image in the file."""
 
 
 @contextmanager
 def decoding() -> Iterator[None]:
-    """Turn whatever a decoder raises into `ImageRejected`, and silence its warnings."""
+    """Convert any exception from an image decoder into `ImageRejected`, and silence its warnings."""
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
@@ -69,10 +69,11 @@ def decoding() -> Iterator[None]:
 
 
 def read_frames(data: bytes) -> Iterator[Frame]:
-    """Yield the frames of an image as they are registered. A frame is valid until the next one is taken.
+    """Yield an image's frames, oriented as they are registered. Each is valid only until the next is requested.
 
     Raises:
-        ImageRejected: the file is no image, is damaged, or exceeds a limit. Limits are checked before the first frame.
+        ImageRejected: the file is not an image, is damaged, or exceeds a limit. Limits are checked before the
+            first frame.
     """
     with decoding():
         found = check_container(data)
@@ -86,13 +87,13 @@ def read_frames(data: bytes) -> Iterator[Frame]:
 
 
 def check_image(data: bytes) -> None:
-    """Raise ImageRejected unless the bytes are an image. Only the first frame is decoded, and of a large image none."""
+    """Raise ImageRejected unless the bytes are an image. Decodes the first frame, unless the image is large."""
     if not is_large(data):
         next(read_frames(data))
 
 
 def is_large(data: bytes) -> bool:
-    """Tell by its header whether a file is an image within the limits that has more than `LARGE_PIXELS`."""
+    """Return whether a file's header shows an image that is within the limits but has more than `LARGE_PIXELS`."""
     try:
         with decoding():
             found = check_container(data)
@@ -109,7 +110,7 @@ def is_large(data: bytes) -> bool:
 
 
 def stored_turn(data: bytes) -> Transpose | None:
-    """Return how viewers turn a PNG or WebP, which is registered as it is stored; None for other formats."""
+    """Return the rotation or flip that the EXIF of a PNG or WebP asks for, or None. Other formats give None."""
     found = format_of(data)
     chunks = png_chunks(data) if found is PNG else webp_chunks(data) if found is WEBP else ()
     exif = next((chunk.content for chunk in chunks if chunk.name in {b"eXIf", b"EXIF"}), None)
@@ -117,7 +118,7 @@ def stored_turn(data: bytes) -> Transpose | None:
 
 
 def first_frame_as_shown(data: bytes) -> Frame:
-    """Return the first frame as viewers turn it, also of a raw file's preview and of samples that are too deep.
+    """Decode the first frame upright, accepting also a raw file's preview and sample depths that cannot be registered.
 
     Call it inside `decoding`.
     """
@@ -132,7 +133,7 @@ def first_frame_as_shown(data: bytes) -> Frame:
 
 
 def open_checked(data: bytes) -> ImageFile:
-    """Read the header of an image, and refuse it by our limit on pixels, which is below Pillow's."""
+    """Open an image without decoding it, and enforce facechain's pixel limit, which is lower than Pillow's."""
     picture = open_picture(data, any_size=True)
     check_size(*picture.size)
     return picture
@@ -151,14 +152,17 @@ def _other_frames(data: bytes, found: Format) -> Iterator[Frame]:
 
 
 def _frame_numbers(picture: ImageFile, found: Format) -> list[int]:
-    """Cameras store further views and gain maps behind the first image of a JPEG; those are no frames."""
+    """Return the frame numbers to decode. A JPEG has one: its further views and gain maps are not frames."""
     count = 1 if found is JPEG else getattr(picture, "n_frames", 1)
     check_animation(count, count * picture.width * picture.height)
     return list(range(count))
 
 
 def _tiff_pages(picture: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
-    """Return number and size of the pages that are no thumbnails. In a camera's raw file, a decoder finds only the thumbnail."""
+    """Return the size of each TIFF page that is not a thumbnail, by page number.
+
+    A camera's raw file is refused, because the decoder would find only its thumbnail.
+    """
     pages: dict[int, tuple[int, int]] = {}
     number, pixels = 0, 0
     tiff = Tiff.of(data)

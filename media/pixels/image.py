@@ -1,8 +1,8 @@
-"""From image bytes to pixels, and the two hashes by which an image is known.
+"""Decodes an image file to pixels, and computes the two exact hashes that identify it: pixel hash and file hash.
 
-What viewers show alike has the same pixel hash: grey becomes RGB, colours under full transparency do not count, and
-16 bits that hold 8 are 8. It works on bytes in memory and opens no file.
-
+Files that display identically have the same pixel hash: grey is converted to RGB, the colours of fully
+transparent pixels are ignored, and 16-bit samples that were widened from 8 bits count as 8. The module does
+no I/O.
 Source: ``docs/protocol.md``, section "Images".
 """
 
@@ -65,19 +65,19 @@ PIXEL_HASH_TAG = "facechain/pixels/v1"
 FRAMES_HASH_TAG = "facechain/frames/v1"
 
 PNG_ALPHA_COLOURS = frozenset({4, 6})
-"""Colour types with an alpha channel. Nothing here asks for them; programs may."""
+"""The PNG colour types with an alpha channel. Unused here, and kept because the name was released."""
 
 MEDIA_TYPES = {item.media_type: item.decoder for item in FORMATS}
-"""Accepted media types, each with the decoder's name for it."""
+"""Pillow's format name for each accepted media type."""
 
 LOOK_FORMATS = tuple(MEDIA_TYPES.values())
-"""Decoders that may be tried for a perceptual hash."""
+"""Pillow's names of the formats from which a perceptual hash can be computed."""
 
 LOSSY = frozenset({JPEG, AVIF, HEIC})
-"""Formats that leave the last bits of a pixel to the decoder; WebP has both kinds."""
+"""The formats for which different decoders may produce slightly different pixels. WebP is judged file by file."""
 
 OPAQUE_MODES = frozenset({"1", "L", "P", "RGB"})
-"""Modes of a decoder without an alpha channel. Nothing here asks for them; programs may."""
+"""Pillow's modes without an alpha channel. Unused here, and kept because the name was released."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,26 +87,28 @@ class Pixels:
     width: int
     height: int
     rgb: bytes
-    """The first frame laid over white: ``3 * width * height`` bytes, row by row, 8 bits each."""
+    """The first frame flattened onto white: ``3 * width * height`` bytes, row by row."""
     media_type: str
     samples_hash: bytes | None = None
     """The pixel hash of an image with transparency, 16 bits or several frames, which `rgb` does not fully describe."""
     alpha: bytes | None = None
-    """Of the first frame, 8 bits a pixel; None if it is opaque."""
+    """The first frame's alpha channel, one byte per pixel; None if it is opaque."""
 
 
 def decode_image(data: bytes) -> Pixels:
-    """Decode an image that can be registered.
+    """Decode an image file, enforcing the formats and limits that apply to registration.
 
     Raises:
-        ImageRejected: codes ``image-size``, ``image-format``, ``image-library``, ``image-depth`` or ``image-damaged``.
+        ImageRejected: codes ``image-size``, ``image-format``, ``image-library``, ``image-depth`` or
+            ``image-damaged``.
     """
     with decoding():
         frames = read_frames(data)
         first = next(frames)
         pixels = _pixels_of(first)
         is_plain = pixels.alpha is None and _holds_eight_bits(first)
-        # The first frame is gone once the second is decoded. A plain one can be hashed from `rgb` afterwards.
+        # Decoding the second frame invalidates the first. An opaque 8-bit one can be hashed from `rgb`
+        # afterwards.
         hashes = [] if is_plain else [_frame_hash(first)]
         hashes += map(_frame_hash, frames)
     if is_plain and hashes:
@@ -121,9 +123,9 @@ def decode_image(data: bytes) -> Pixels:
 
 
 def decode_for_look(data: bytes) -> Pixels | None:
-    """Decode the first frame as viewers show it, for its perceptual hash or watermark and not for its pixel hash.
+    """Decode the first frame upright, for a perceptual hash or a watermark. Do not use it for the pixel hash.
 
-    The same size limits apply. Returns None when no image can be made of the bytes; the media type is empty.
+    The usual size limits apply. Returns None if the file cannot be decoded. The result's media type is empty.
     """
     try:
         with decoding():
@@ -133,7 +135,7 @@ def decode_for_look(data: bytes) -> Pixels | None:
 
 
 def decode_if_turned(data: bytes) -> Pixels | None:
-    """Decode a PNG or WebP that viewers turn as they show it, which is not as it is registered; None of all others."""
+    """Decode a PNG or WebP upright if its EXIF orientation differs from the stored pixels. Otherwise return None."""
     try:
         turn = stored_turn(data)
     except DecodeError:
@@ -142,7 +144,7 @@ def decode_if_turned(data: bytes) -> Pixels | None:
 
 
 def is_lossy(data: bytes) -> bool:
-    """Tell whether decoders may make slightly different pixels of an image, so that its file hash decides."""
+    """Return whether a file is lossy, so that different decoders may produce slightly different pixels from it."""
     found = format_of(data)
     if found is not WEBP:
         return found in LOSSY
@@ -156,9 +158,10 @@ def is_lossy(data: bytes) -> bool:
 
 
 def is_known_by_file(data: bytes) -> bool:
-    """Tell whether an image that decodes may be registered under another pixel hash, so that its file hash decides.
+    """Return whether a file's registered pixel hash may differ from the computed one, so its file hash must decide.
 
-    That holds for lossy formats, and for a grey PNG of 2 or 4 bits with a colour key, which a9bab1c took for opaque.
+    That is true of lossy formats, and of a grey PNG of 2 or 4 bits with a colour key, which release a9bab1c
+    treated as opaque.
     """
     if data.startswith(PNG_SIGNATURE) and data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2] in {b"\2\0", b"\4\0"}:
         return any(chunk.name == b"tRNS" for chunk in png_chunks(data))
@@ -166,7 +169,7 @@ def is_known_by_file(data: bytes) -> bool:
 
 
 def pixel_hash(pixels: Pixels) -> bytes:
-    """Hash the size and all samples: the identity of the image, however it is encoded."""
+    """Hash an image's size and samples. The result is the same in any lossless encoding and with any metadata."""
     size = struct.pack(">II", pixels.width, pixels.height)
     return pixels.samples_hash or tagged_hash(PIXEL_HASH_TAG, size, pixels.rgb)
 
@@ -179,7 +182,7 @@ def file_hash(data: bytes) -> bytes:
 def _pixels_of(frame: Frame) -> Pixels:
     import numpy as np
 
-    rgb, alpha = io.BytesIO(), io.BytesIO()  # they hand over their bytes without the copy that joining makes
+    rgb, alpha = io.BytesIO(), io.BytesIO()  # BytesIO avoids the extra copy that joining strips would make
     is_opaque = True
     for strip in frame.strips():
         rgb.write(np.ascontiguousarray(flatten(strip)).data)
@@ -203,7 +206,7 @@ def _frame_of(pixels: Pixels) -> Frame:
 
 
 def _holds_eight_bits(frame: Frame) -> bool:
-    """Tell whether samples have 8 bits, or 16 that were made from 8: programs repeat the byte or append a zero."""
+    """Return whether a frame is 8-bit, or 16-bit widened from 8 by repeating each byte or appending a zero."""
     if frame.crop((0, 0, 1, 1)).itemsize == 1:
         return True
     is_repeated = is_padded = True
@@ -216,13 +219,13 @@ def _holds_eight_bits(frame: Frame) -> bool:
 
 
 def _has_deep_alpha(samples: Samples) -> bool:
-    """Full opacity counts as 8 bits however the other samples were made."""
+    """Return whether a 16-bit alpha channel uses its low byte, other than for full opacity (0xFFFF)."""
     alpha = samples[..., 3]
     return bool(((alpha & 0xFF != 0) & (alpha != 0xFFFF)).any())
 
 
 def _visible(samples: Samples) -> Samples:
-    """Return RGBA in which fully transparent pixels are black: optimisers rewrite their colours."""
+    """Return RGBA with fully transparent pixels set to black, because optimisers rewrite their colours."""
     found = with_alpha(samples)
     if samples.shape[2] == RGBA:
         found.view(f"u{RGBA * found.itemsize}")[found[..., 3:] == 0] = 0

@@ -1,4 +1,4 @@
-"""The limits on an image, and the checks of a file's structure that enforce them before a decoder runs.
+"""Defines the size limits for images, and enforces them on a file's structure before any decoder runs.
 
 Source: ``docs/protocol.md``, section "Images".
 """
@@ -16,31 +16,31 @@ MAX_SIDE_PIXELS: Final = 16_384
 MAX_PIXELS: Final = 100_000_000
 MAX_FRAMES: Final = 1_000
 MAX_ANIMATION_PIXELS: Final = 250_000_000
-"""Pixels of all frames or pages together."""
+"""Limit on the total pixels of all frames or pages in one file."""
 
 MAX_JPEG_SCANS: Final = 64
-"""Each scan is a pass over the whole image. Encoders write about ten."""
+"""Most scans in a JPEG. Each costs a pass over the whole image, and encoders write about ten."""
 
 MAX_CHUNKS: Final = 1_024
-"""Chunks of a WebP beside its frames, and of a PNG before its pixels."""
+"""Most chunks in a WebP apart from its frames, and in a PNG before its pixel data."""
 
 MAX_GIF_BLOCKS: Final = 1_048_576
-"""A block holds up to 255 bytes, so a file of the greatest size has fewer."""
+"""Most data blocks in a GIF. A block holds up to 255 bytes, so even a file of the maximum size needs fewer."""
 
 PNG_HEADER_BYTES: Final = 33
-"""Signature and IHDR chunk."""
+"""The size of a PNG's signature and IHDR chunk."""
 
 WEBP_PIXEL_CHUNKS: Final = frozenset({b"VP8X", b"VP8L"})
-"""Chunks that say how many pixels there are: once each."""
+"""The WebP chunks that declare the image's size. Each may occur only once."""
 
 _GIF_EXTENSION, _GIF_IMAGE, _GIF_END = 0x21, 0x2C, 0x3B
 
 
 class ImageRejected(ConsensusError):
-    """The bytes are not an image that can be registered; says what was expected and what came."""
+    """A file is not a supported image, is damaged or exceeds a limit, so it cannot be registered."""
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
-        """Name the refused property, e.g. ``image-size``."""
+        """Create the error. `code` names the cause, such as ``image-size``."""
         super().__init__(code, f"expected {expected}, got {got}")
         self.expected = expected
         self.got = got
@@ -59,7 +59,7 @@ def check_size(width: int, height: int) -> None:
 
 
 def check_animation(frames: int, pixels: int) -> None:
-    """Refuse an animation or document by the frames counted so far, and the pixels of all of them."""
+    """Raise ImageRejected if the number of frames or their total pixels exceeds the limit."""
     if frames > MAX_FRAMES:
         raise ImageRejected("image-size", expected=f"at most {MAX_FRAMES} frames", got="more")
     if pixels > MAX_ANIMATION_PIXELS:
@@ -69,7 +69,7 @@ def check_animation(frames: int, pixels: int) -> None:
 
 
 def check_container(data: bytes) -> Format:
-    """Return the format of a file, after checking what its structure tells without a decoder."""
+    """Identify a file's format, and check its headers against the limits without decoding any pixels."""
     if len(data) > MAX_FILE_BYTES:
         raise ImageRejected(
             "image-size", expected=f"at most {MAX_FILE_BYTES} bytes", got=f"{len(data)} bytes"
@@ -84,7 +84,7 @@ def check_container(data: bytes) -> Format:
 
 
 def _check_png(data: bytes) -> None:
-    """Refuse by the IHDR chunk (PNG, section 11.2.1), which is the first chunk; a second would overrule it."""
+    """Check the size in a PNG's IHDR chunk (section 11.2.1), and refuse a second IHDR, which would override it."""
     if len(data) < PNG_HEADER_BYTES or data[8:16] != b"\x00\x00\x00\x0dIHDR":
         raise ImageRejected("image-damaged", expected="a PNG header", got=f"{len(data)} bytes")
     check_size(*struct.unpack_from(">II", data, 16))
@@ -98,7 +98,7 @@ def _check_png(data: bytes) -> None:
 
 
 def _check_webp(data: bytes) -> None:
-    """Refuse by the chunks (RFC 9649), wherever one names a size."""
+    """Check a WebP's chunk counts, and the size in every chunk that declares one (RFC 9649)."""
     found: dict[bytes, memoryview] = {}
     frames = 0
     for count, chunk in enumerate(webp_chunks(data), 1):
@@ -132,7 +132,7 @@ def _check_jpeg(data: bytes) -> None:
 
 
 def _check_gif(data: bytes) -> None:
-    """Count the frames (GIF89a, sections 18 to 23). Decoders enlarge the canvas for a frame that exceeds it."""
+    """Check a GIF's frame count and size (GIF89a, sections 18 to 23). A frame can enlarge the decoder's canvas."""
     header = data[:13].ljust(13, b"\x00")
     width, height, flags = struct.unpack_from("<HHB", header, 6)
     position, frames, is_in_data = len(header) + _colour_table_bytes(flags), 0, False

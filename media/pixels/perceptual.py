@@ -1,13 +1,12 @@
-"""A 256-bit perceptual hash: how an altered copy of a registered image is recognised.
+"""Computes the 256-bit perceptual hash by which edited copies of a registered image are found.
 
-Owns the function pixels -> 256 bits. It is a finding aid, never part of a rule: a match is always
-recomputed from the pixels and reported with its distance.
+The hash is only a search aid, never part of a consensus rule: a match is always recomputed from the pixels
+and reported with its distance.
 
-The luma plane is averaged down to 32 x 32 cells, transformed by a DCT-II, and the 256 lowest
-frequencies (without the constant ones) against their median give the bits. All values are integers
-below 2**53, so that the matrix products in binary64 are exact in any order of summation, and every
-machine finds the same bits.
-
+The luma plane is averaged down to 32 x 32 cells and transformed by a DCT-II. Each of the 256 lowest
+frequencies, excluding the constant ones, gives a bit by comparison with their median. All values are integers
+below 2**53, so the float64 matrix products are exact in any order of summation, and every machine computes
+the same bits.
 Source: ``docs/protocol.md``, section "Perceptual hash".
 """
 
@@ -27,39 +26,39 @@ if TYPE_CHECKING:
 
 HASH_BYTES = PERCEPTUAL_BYTES
 GRID = 32
-"""Cells a side after averaging."""
+"""The image is averaged down to this many cells a side before the DCT."""
 
 BLOCK = 16
-"""Frequencies a side; 16 x 16 = 256 bits."""
+"""The number of DCT frequencies kept in each direction: 16 x 16 = 256 bits."""
 
 IMAGES_AT_ONCE = 256
-"""Images in one array: enough that their number costs nothing, and few enough for a processor's cache."""
+"""Images hashed per array operation: enough to amortise the overhead, few enough to fit the CPU cache."""
 
 PIXELS_AT_ONCE = 2**15
-"""Larger images are averaged in strips."""
+"""Images are averaged in strips of about this many pixels."""
 
 MATCH_DISTANCE = 48
-"""Greatest distance at which an image is called an altered copy of a registered one.
+"""The greatest Hamming distance at which an image counts as a visual match of a registered one.
 
-Chosen from what tests/bench/bench_looks.py measures on 32 x 32 faces of the embedded generator (tables in
+Chosen from what tests/bench/bench_looks.py measures on 32 x 32 faces of the built-in generator (tables in
 docs/matching.md, section "Distances of the perceptual hash").
 """
 
 MATCH_PAIRS_MEASURED = 1_999_000
-"""Pairs of different faces of one generator that were compared; none was within :data:`MATCH_DISTANCE`."""
+"""The number of pairs of different generated faces that were compared. None was within `MATCH_DISTANCE`."""
 
 MATCH_FALSE_RATE_BOUND = 3 / MATCH_PAIRS_MEASURED
-"""Upper bound (95 %, rule of three) of the share of pairs of different faces within the distance."""
+"""A 95% upper bound (rule of three) on the rate at which two different faces are within `MATCH_DISTANCE`."""
 
 LUMA_WEIGHTS = (299, 587, 114)
-"""ITU-R BT.601 luma in thousandths."""
+"""The ITU-R BT.601 luma weights of red, green and blue, in thousandths."""
 
 LUMA_SCALE = sum(LUMA_WEIGHTS)
 CELL_SCALE = 256
-"""Cells are luma (0 to 255) in 1/256, rounded down."""
+"""A cell stores its mean luma (0 to 255) times this factor, rounded down."""
 
 COSINE_SCALE = 4_096
-"""Cosines are rounded to this many parts: 33 bits after one product with cells, 50 after two."""
+"""Cosines are multiplied by this and rounded. Values then need 33 bits after one matrix product, and 50 after two."""
 
 
 def perceptual_hash(pixels: Pixels) -> bytes:
@@ -71,7 +70,7 @@ def perceptual_hash(pixels: Pixels) -> bytes:
 
 
 def perceptual_hashes(images: NDArray[np.uint8]) -> list[bytes]:
-    """Hash a stack of images of shape (n, height, width, 3), uint8; returns n times 32 bytes."""
+    """Return the 32-byte perceptual hash of each image in a uint8 array of shape (n, height, width, 3)."""
     groups = (images[start : start + IMAGES_AT_ONCE] for start in range(0, len(images), IMAGES_AT_ONCE))
     return [look for group in groups for look in _hash_group(group)]
 
@@ -88,10 +87,9 @@ def _hash_group(images: NDArray[np.uint8]) -> list[bytes]:
 
 
 def is_telling(look: bytes) -> bool:
-    """Return whether likeness by this hash means anything.
+    """Return False for the perceptual hash of a flat or striped image, which would match any other such image.
 
-    Of 256 frequencies half are above their median. Where nearly none is, most of them are zero: the image
-    has one colour or plain stripes, and is no nearer to a copy of itself than to any other such image.
+    Normally half of the 256 frequencies are above their median. If almost none is, most of them are zero.
     """
     return int.from_bytes(look, "big").bit_count() > MATCH_DISTANCE
 
@@ -102,14 +100,14 @@ def hamming(left: bytes, right: bytes) -> int:
 
 
 def _cells(images: NDArray[np.uint8]) -> NDArray[np.int32]:
-    """Return the averaged luma of images, of shape (n, GRID, GRID)."""
+    """Average each image's luma down to a grid, giving shape (n, GRID, GRID)."""
     import numpy as np
 
     height, width = images.shape[1:3]
     if height == width == GRID:  # every sample is a cell
         return (_luma(images) * np.uint32(CELL_SCALE) // np.uint32(LUMA_SCALE)).astype(np.int32)
     across = _averaging(width).T
-    if height % GRID == 0:  # no row lies in two cells, so rows are added up before their luma is taken
+    if height % GRID == 0:  # no row straddles two cells, so rows can be summed before computing luma
         bands = images.reshape(len(images), GRID, -1, width, 3).sum(axis=2, dtype=np.uint32)
         sums = GRID * (_luma(bands).astype(np.float64) @ across)
     else:
@@ -135,7 +133,7 @@ def _luma(images: NDArray[np.uint8 | np.uint32]) -> NDArray[np.uint32]:
 
 @lru_cache(maxsize=4)
 def _averaging(size: int) -> Any:
-    """Matrix of shape (GRID, size): how many 1/GRID parts of each sample lie in each cell."""
+    """Return the (GRID, size) matrix of how much of each sample lies in each cell, in units of 1/GRID."""
     import numpy as np
 
     cell_starts = np.arange(GRID)[:, None] * size
@@ -146,7 +144,7 @@ def _averaging(size: int) -> Any:
 
 @cache
 def cosines() -> Any:
-    """DCT-II rows 1 to BLOCK of shape (BLOCK, GRID), rounded to integers: the constant one is left out."""
+    """Return the integer DCT-II matrix of shape (BLOCK, GRID) for frequencies 1 to BLOCK, omitting the constant row."""
     import numpy as np
 
     rows = [

@@ -1,7 +1,7 @@
-"""Picture files as people have them: opened, and as viewers show them.
+"""Opens image files with Pillow, and handles EXIF orientation and 16-bit grey.
 
-Owns the packages that read what Pillow alone cannot, the turning that EXIF asks for, and
-grey of 16 bits. It works on bytes in memory. Which pictures can be registered is decided in `image`.
+It also loads the plugins for formats that Pillow cannot read alone. It works on bytes in memory.
+`media.pixels.image` decides which images can be registered.
 """
 
 from __future__ import annotations
@@ -28,19 +28,19 @@ if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
 
 PNG_DEPTH_AT: Final = 24
-"""Where a PNG says how many bits a sample has."""
+"""The offset of the bit depth in a PNG file."""
 
 TIFF_BITS: Final = 258
-"""TIFF tag with the bits of each sample."""
+"""The TIFF tag BitsPerSample."""
 
 TIFF_PHOTOMETRIC: Final = 262
-"""TIFF tag that says what samples mean; 0: the least one is white."""
+"""The TIFF tag PhotometricInterpretation. The value 0 means that a sample of zero is white."""
 
 GREY_16: Final = "I;16"
-"""How Pillow's modes for grey of 16 bits begin."""
+"""The prefix of Pillow's modes for 16-bit grey."""
 
 ORIENTATION: Final = 0x0112
-"""EXIF tag that says how a picture lies."""
+"""The EXIF tag Orientation."""
 
 TURNS: Final[Mapping[object, str]] = MappingProxyType(
     {
@@ -53,26 +53,26 @@ TURNS: Final[Mapping[object, str]] = MappingProxyType(
         8: "ROTATE_90",
     }
 )
-"""What brings a picture upright, by its orientation (EXIF 2.32, section 4.6.4), under Pillow's names."""
+"""The name of Pillow's `Transpose` that makes an image upright, by EXIF orientation (EXIF 2.32, section 4.6.4)."""
 
 
 class PictureUnreadable(ConsensusError):
-    """No picture can be made of the bytes; says what was expected and what came."""
+    """Pillow cannot open a file as an image."""
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
-        """Name the cause: ``image-format``, ``image-library``, ``image-size`` or ``image-damaged``."""
+        """Create the error. `code` is ``image-format``, ``image-library``, ``image-size`` or ``image-damaged``."""
         super().__init__(code, f"expected {expected}, got {got}")
         self.expected = expected
         self.got = got
 
 
 def open_picture(data: bytes, *, any_size: bool = False) -> ImageFile:
-    """Read the header of a picture, whatever its format; its pixels are not decoded yet.
+    """Open an image in any supported format, without decoding its pixels yet.
 
     `any_size` lifts Pillow's limit on pixels, for a caller that reads only metadata.
 
     Raises:
-        PictureUnreadable: it is none, it is damaged, or the package that reads its format is not installed.
+        PictureUnreadable: the file is not an image, is damaged, or needs a plugin that is not installed.
     """
     from PIL import Image
 
@@ -102,7 +102,7 @@ def open_picture(data: bytes, *, any_size: bool = False) -> ImageFile:
 
 
 def _find_decoder(wanted: Format) -> None:
-    """See that Pillow knows a format, with the help of its package where that is installed."""
+    """Load the Pillow plugin that a format needs, if any. Raise PictureUnreadable if it is not installed."""
     from PIL import Image, features
 
     if not wanted.package or (wanted is AVIF and "avif" in features.modules and features.check("avif")):
@@ -120,19 +120,19 @@ def _find_decoder(wanted: Format) -> None:
 
 
 def find_turn(picture: Image) -> Transpose | None:
-    """Return what brings a picture upright, as its metadata asks for and viewers show it; None when nothing does."""
+    """Return the rotation or flip that makes an image upright according to its EXIF, or None if none is needed."""
     from PIL.Image import Transpose
 
-    picture.load()  # turns a TIFF, which then asks for nothing more
+    picture.load()  # loading rotates a TIFF and clears its orientation
     try:
         name = TURNS.get(picture.getexif().get(ORIENTATION))
-    except Exception:  # noqa: BLE001 - damaged metadata turns nothing
+    except Exception:  # noqa: BLE001 - damaged metadata leaves the image unrotated
         return None
     return None if name is None else Transpose[name]
 
 
 def exif_turn(exif: bytes) -> Transpose | None:
-    """Return what a block of EXIF data asks for to bring its image upright."""
+    """Return the rotation or flip that the orientation in a raw EXIF block asks for, or None."""
     from PIL import Image
 
     holder = Image.new("1", (1, 1))
@@ -141,20 +141,20 @@ def exif_turn(exif: bytes) -> Transpose | None:
 
 
 def turn_upright(picture: Image, *, as_in: Image | None = None) -> Image:
-    """Return a picture as viewers show it, turned as its metadata, or that of the file `as_in`, asks for."""
+    """Rotate or flip an image upright according to its own EXIF, or to the EXIF of `as_in`."""
     turn = find_turn(picture if as_in is None else as_in)
     return picture if turn is None else picture.transpose(turn)
 
 
 def to_rgb(picture: Image) -> Image:
-    """Return a picture with 8 bits a channel: of longer samples the high byte; transparency is dropped."""
+    """Convert an image to 8-bit RGB, keeping the high byte of 16-bit samples and dropping transparency."""
     if picture.mode == "RGB":
         return picture
     return (high_bytes(picture) if picture.mode.startswith(GREY_16) else picture).convert("RGB")
 
 
 def high_bytes(picture: Image) -> Image:
-    """Return grey of 16 bits as grey of 8; plain conversion would turn all but the darkest into white."""
+    """Convert 16-bit grey to 8-bit grey. Pillow's own conversion would clip all but the darkest shades to white."""
     import numpy as np
     from PIL import Image
 
@@ -163,12 +163,12 @@ def high_bytes(picture: Image) -> Image:
 
 
 def is_negative(picture: Image) -> bool:
-    """Tell whether Pillow holds white as 0, as it does for grey of 16 bits in a TIFF that says so."""
+    """Return whether Pillow's samples are inverted (0 is white), as they are for a 16-bit WhiteIsZero TIFF."""
     return picture.mode.startswith(GREY_16) and getattr(picture, "tag_v2", {}).get(TIFF_PHOTOMETRIC) == 0
 
 
 def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
-    """Return a picture with 8 bits a sample; None when the file's samples are longer and say more than that.
+    """Return an image with 8 bits per sample, or None if reducing it to 8 bits would lose information.
 
     Programs that store 8 bits in 16 repeat the byte or append a zero.
     """
@@ -192,12 +192,12 @@ def eight_bits(picture: ImageFile, data: bytes) -> Image | None:
 
 
 def _tiff_bits(picture: ImageFile) -> int:
-    """Bits of the longest sample of a TIFF; 8 of everything else."""
+    """Return the largest bit depth of a TIFF's channels, or 8 for any other format."""
     return max(map(int, getattr(picture, "tag_v2", {}).get(TIFF_BITS, (8,))))
 
 
 def _png_low_bytes(data: bytes) -> Image | None:
-    """Decode the low bytes of a colour PNG of 16 bits: the same samples, read as if their bytes were swapped."""
+    """Decode the low bytes of a 16-bit colour PNG, by having Pillow read it with the opposite byte order."""
     picture = open_picture(data)
     tile = picture.tile[0]
     if tile.args not in {"RGB;16B", "RGBA;16B"}:

@@ -1,9 +1,9 @@
-"""Small PNGs as most programs write them, decoded many at once in arrays.
+"""Decodes many small PNG files at once with NumPy, as a fast path for batches of faces.
 
-A decoder's cost for a small picture is its start, not its pixels. Here one pass over arrays undoes the filters of all
-pictures of one size together. Owns no rule: what is not of the plainest kind, or is damaged in whatever way, is left to
-`image.decode_image`, which alone decides what can be registered. Of the others both find the same pixels.
-
+For a small image, Pillow's start-up costs more than the pixels. Here one pass undoes the filters of all
+images of one size. Only "plain" PNGs are handled: intact, 8-bit RGB, not interlaced, with one IDAT chunk and
+no metadata. Anything else is left to `image.decode_image`, which alone decides what can be registered, and
+which gives the same pixels for plain files.
 Source: Portable Network Graphics (PNG) Specification, third edition, sections 9 and 11.2.
 """
 
@@ -19,23 +19,23 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 SIDE_PIXELS_MAX: Final = 64
-"""Longest side; larger pictures are decoded as fast one by one."""
+"""The longest side for batch decoding. Larger images decode just as fast one by one."""
 
 _START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
 _KIND: Final = b"\x08\x02\x00\x00\x00"
-"""8 bits a sample, RGB, and the only compression, filtering and order of rows that are plain."""
+"""The end of the IHDR chunk for 8-bit RGB with standard compression and filtering, and no interlacing."""
 _END: Final = b"\x00\x00\x00\x00IEND\xaeB`\x82"
 _DATA_AT: Final = 41
-"""Where the pixels start: after signature, IHDR chunk, and the length and name of the only IDAT chunk."""
+"""The offset of the pixel data: after the signature, the IHDR chunk, and the header of the only IDAT chunk."""
 _SHORTEST: Final = _DATA_AT + 4 + len(_END)
 
 _SUB, _UP, _AVERAGE, _PAETH = 1, 2, 3, 4
 
 
 def decode_alike(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArray[np.uint8]]]:
-    """Decode the plain ones among PNG files; yield those of one size together.
+    """Decode the small 8-bit RGB PNGs among `files`, grouped by size, and skip all other files.
 
-    Yields their positions in `files`, and their pixels, of shape (pictures, height, width, 3).
+    Yields (indices in `files`, pixels of shape (images, height, width, 3)) for each size.
     """
     import numpy as np
 
@@ -52,17 +52,17 @@ def decode_alike(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArray[np
 
 
 def may_be_plain(data: bytes) -> bool:
-    """Tell whether a file begins as a small plain PNG does."""
+    """Return whether a file's header is that of a PNG small enough for batch decoding."""
     return data.startswith(_START) and max(struct.unpack_from(">II", data.ljust(24), 16)) <= SIDE_PIXELS_MAX
 
 
 def is_plain(data: bytes) -> bool:
-    """Tell whether a file is a whole PNG of the plainest kind, which can be registered without a look by a decoder."""
+    """Return whether a file is a small, intact 8-bit RGB PNG without metadata, which needs no check by Pillow."""
     return _filtered(data) is not None
 
 
 def has_only_pixels(data: bytes) -> bool:
-    """Tell at a glance whether a file is a PNG with one chunk of pixels and no metadata. It may be damaged."""
+    """Return whether a file is a PNG with one IDAT chunk and no metadata. Its content is not validated."""
     if len(data) < _SHORTEST or data[:16] != _START:
         return False
     size, name = struct.unpack_from(">I4s", data, 33)
@@ -70,7 +70,7 @@ def has_only_pixels(data: bytes) -> bool:
 
 
 def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
-    """Return width, height and the filtered rows of a plain PNG, None of every other file."""
+    """Return (width, height, decompressed filtered rows) of a small 8-bit RGB PNG, or None for any other file."""
     if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _KIND or not data.endswith(_END):
         return None
     width, height = struct.unpack_from(">II", data, 16)
@@ -98,11 +98,11 @@ def _sum_of(chunk: bytes) -> bytes:
 
 
 def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    """Undo the filters of rows of shape (pictures, height, 1 + 3 * width).
+    """Undo the PNG filters in an array of shape (images, height, 1 + 3 * width).
 
-    A sample is predicted from those to its left, above it and above its left, so all samples on one diagonal of all
-    pictures are found in one step. `slant[2 + x + y, 1 + y]` holds the pixels of column x and row y; zeros around them
-    are what the specification predicts from outside a picture.
+    A sample is predicted from its left, upper and upper-left neighbours, so one step can restore a whole
+    diagonal of all images. `slant[2 + x + y, 1 + y]` holds the pixels of column x and row y. The zeros around
+    them are what the specification predicts from outside an image.
     """
     import numpy as np
 
@@ -124,20 +124,22 @@ def _unfilter(filtered: NDArray[np.uint8]) -> NDArray[np.uint8]:
         left, up = slant[diagonal + 1, first + 1 : end + 1], slant[diagonal + 1, first:end]
         corner = slant[diagonal, first:end]
         rows = slice(first, end)
-        # Without the samples that a simpler filter does not look at, Paeth's predicts what that filter does.
+        # With the unused neighbours masked to zero, the Paeth predictor also computes the None, Sub and Up
+        # filters.
         samples += _paeth(left & uses_left[rows], up & uses_up[rows], corner & uses_corner[rows])
         if averages is not None:
             samples += ((left & up) + ((left ^ up) >> 1)) & averages[rows]
-    # In two steps, since one would read the memory in the worst of all orders.
+    # Transpose in two steps, because a single one would access memory in the worst possible order.
     samples = np.ascontiguousarray(placed.transpose(1, 0, 2, 3)).reshape(-1, count)
     return np.ascontiguousarray(samples.T).reshape(count, height, width, 3)
 
 
 def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    """Return which of three neighbours is nearest to left + up - corner.
+    """Return the PNG Paeth predictor: whichever of the three neighbours is nearest to left + up - corner.
 
-    With the corner brought between the others, that sum is as far from the lower one as the corner is from the higher
-    one, and the other way round: so 8 bits are enough. Choosing by masks takes a tenth of the time of `numpy.where`.
+    Once the corner is clamped between the other two, that sum is as far from the lower one as the corner is
+    from the higher one, and vice versa, so 8 bits suffice. Selecting by masks takes a tenth of the time of
+    `numpy.where`.
     """
     import numpy as np
 
@@ -151,7 +153,7 @@ def _paeth(left: NDArray[np.uint8], up: NDArray[np.uint8], corner: NDArray[np.ui
 
 
 def _mask(chosen: NDArray[np.bool]) -> NDArray[np.uint8]:
-    """Return 255 where something is chosen, 0 elsewhere."""
+    """Convert a boolean array to a byte mask: 255 for True and 0 for False."""
     import numpy as np
 
     return -chosen.view(np.uint8)

@@ -1,10 +1,10 @@
-"""The frames of a PNG or animated PNG.
+"""Decodes the frames of a PNG or animated PNG.
 
-Pillow decodes each frame from a file that holds nothing but its pixels, so compressed text and profiles are never
-inflated. Colour keys and the composition of frames are done here: Pillow does not scale the key of low-depth grey, and
-blends frames without regard to the canvas's alpha or to 16 bits.
-
-Source: Portable Network Graphics (PNG) Specification, third edition, sections 11.3.1.1 (tRNS) and 11.3.6 (animation).
+Pillow decodes each frame from a rebuilt file that holds only its pixels, so compressed text and profiles are
+never inflated. Colour keys and frame compositing are done here, because Pillow does not scale the key of
+low-depth grey, and ignores the canvas's alpha and 16-bit samples when it blends.
+Source: Portable Network Graphics (PNG) Specification, third edition, sections 11.3.1.1 (tRNS) and 11.3.6
+(animation).
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ if TYPE_CHECKING:
     from PIL.ImageFile import ImageFile
 
 _KEY_SAMPLES: Final = {0: 1, 2: 3}
-"""Samples of a colour key, for the colour types that can have one: grey and RGB."""
+"""The number of samples in a tRNS colour key, by PNG colour type: 1 for grey and 3 for RGB."""
 _CLEAR, _RESTORE = 1, 2
-"""Values of dispose_op."""
+"""The APNG dispose_op values that clear a frame's region and restore its previous content."""
 _END: Final = png_chunk(b"IEND", b"")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Part:
-    """The compressed pixels of one frame, and its fcTL chunk; an image outside any animation has no duration."""
+    """One PNG frame's compressed pixels and fcTL fields. An image that is not part of an animation has no duration."""
 
     width: int
     height: int
@@ -45,7 +45,7 @@ class _Part:
 
 
 def png_frames(data: bytes) -> Iterator[Frame]:
-    """Yield the frames of a file whose header was checked. A default image outside the animation comes first."""
+    """Yield the frames of a PNG that passed `check_container`. A default image outside the animation comes first."""
     width, height = struct.unpack_from(">II", data, 16)
     if png_chunk(b"IHDR", data[16:29]) != data[len(PNG_SIGNATURE) : PNG_HEADER_BYTES]:
         raise ImageRejected("image-damaged", expected="a PNG header", got="one with a wrong checksum")
@@ -69,7 +69,7 @@ def png_frames(data: bytes) -> Iterator[Frame]:
 
 
 def _split(data: bytes, width: int, height: int) -> tuple[list[_Part], dict[bytes, bytes]]:
-    """Return the frames' parts, and the chunks that all frames share."""
+    """Split a PNG into each frame's compressed data, and the PLTE, tRNS and acTL chunks that all frames share."""
     parts: list[_Part] = []
     tables: dict[bytes, bytes] = {}
     has_pixels = False
@@ -110,7 +110,7 @@ def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _Part:
 
 
 def _decode(data: bytes, part: _Part, tables: dict[bytes, bytes]) -> Frame:
-    """Decode one part as a PNG of its own."""
+    """Decode one frame by wrapping its data in a standalone PNG."""
     depth, colour = data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2]
     header = png_chunk(b"IHDR", struct.pack(">II", part.width, part.height) + data[PNG_DEPTH_AT:29])
     shared = (b"PLTE",) if colour in _KEY_SAMPLES else (b"PLTE", b"tRNS")
@@ -119,7 +119,7 @@ def _decode(data: bytes, part: _Part, tables: dict[bytes, bytes]) -> Frame:
     )
 
     def open_part() -> ImageFile:
-        size = sum(map(len, part.pieces))  # Pillow does not read the checksum of pixels
+        size = sum(map(len, part.pieces))  # Pillow ignores the IDAT checksum, so it is left zero
         return open_picture(
             b"".join((head, struct.pack(">I4s", size, b"IDAT"), *part.pieces, bytes(4), _END))
         )
@@ -148,7 +148,7 @@ def _draw(frame: Frame, region: Samples, *, is_blended: bool) -> None:
 
 
 def _over(source: Samples, canvas: Samples) -> Samples:
-    """Return the source laid over the canvas, rounded to the nearest."""
+    """Alpha-composite `source` over `canvas`, rounding to the nearest level."""
     import numpy as np
 
     full, alpha = np.iinfo(source.dtype).max, source[..., 3]

@@ -1,11 +1,8 @@
-"""Several readings of one picture in hand, so that a registered image is found behind a common change.
+"""Computes several perceptual hashes of a query image, each with one common edit undone.
 
-A perceptual hash knows an image by its whole frame. People mirror pictures, turn them, cut off their edges, frame
-them, or keep a screenshot of the page that shows them. Each reading undoes one such change and hashes what is left.
-Only the picture in hand is read again: what the chain holds stays as it is.
-
-Owns which readings there are and how near each must come. It reads pixels and asks nobody.
-
+A perceptual hash describes the whole frame, so it changes when an image is mirrored, rotated, cropped, framed
+or captured in a screenshot. Each query transform undoes one such edit and hashes the result. Only the query
+is transformed; the chain holds one hash per image.
 Source: ``docs/matching.md``.
 """
 
@@ -41,24 +38,24 @@ if TYPE_CHECKING:
     from .image import Pixels
 
 READING_DISTANCE: Final = 40
-"""Greatest distance at which a reading other than the picture as it is counts as a match.
+"""The greatest Hamming distance at which a transformed query's hash counts as a match.
 
-Stricter than :data:`MATCH_DISTANCE`, so that all readings together match no more strangers than that one alone did
-(tests/bench/bench_readings.py).
+It is stricter than `MATCH_DISTANCE`, so that all transforms together match no more unrelated images than the
+untransformed hash alone (tests/bench/bench_readings.py).
 """
 
 CUT_SHARES: Final = (0.015, 0.04)
-"""What may be missing at an edge, as shares of the whole side: each is at most 1.25% from any cut of up to 5%."""
+"""The fractions of a side assumed to be cropped off each edge. Any crop of up to 5% is within 1.25% of one of them."""
 
 ROUNDING: Final = 2.0**20
-"""Frequencies below it are nothing but rounding; one cell that is one step brighter has 16 times as much."""
+"""DCT coefficients below this are rounding noise. One cell that is one level brighter contributes 16 times as much."""
 
 SIDE_PIXELS: Final = 512
-"""Larger pictures are averaged down to about this side first."""
+"""Larger images are first averaged down to about this many pixels a side."""
 
 
 class Change(StrEnum):
-    """What was done to a registered image, if a reading finds it."""
+    """The edit that a query transform undoes, and thus what was done to the registered image if it matches."""
 
     NONE = ""
     MIRRORED = "mirrored"
@@ -71,21 +68,22 @@ class Change(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reading:
-    """The look of the picture in hand with one change undone."""
+    """The perceptual hash of a query image with one edit undone."""
 
     change: Change
     look: bytes
 
     @property
     def match_distance(self) -> int:
-        """Greatest distance to a registered image that counts."""
+        """The greatest Hamming distance at which this hash matches a registered image."""
         return MATCH_DISTANCE if self.change is Change.NONE else READING_DISTANCE
 
 
 def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, ...]:
-    """Return the readings of a picture, as it is first; those without structure are left out.
+    """Return an image's perceptual hash under each query transform, the untransformed one first.
 
-    `shown` is its look in viewers, where they may turn it.
+    Hashes of featureless images are omitted. `shown` is the hash with the EXIF orientation applied, if that
+    differs.
     """
     import numpy as np
 
@@ -101,13 +99,13 @@ def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, 
 
 
 def look_as_shown(data: bytes) -> bytes | None:
-    """Return the look in viewers of a file whose pixels are registered unturned; None when viewers do not turn it."""
+    """Return the perceptual hash of a PNG or WebP with its EXIF orientation applied, or None if it has none."""
     pixels = decode_if_turned(data)
     return None if pixels is None else perceptual_hash(pixels)
 
 
 def _undone(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.float32]]]:
-    """Yield the low frequencies of a picture with each change undone."""
+    """Yield each edit, with the low DCT frequencies that the image has once that edit is undone."""
     luma, flip = _luma(samples), _flip()
     whole = _spectra(luma, (0.0,))[0]
     yield Change.MIRRORED, whole * flip
@@ -132,7 +130,7 @@ def _looks(spectra: NDArray[np.float32]) -> list[bytes]:
 
 
 def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
-    """Return the luma plane, averaged over whole blocks of samples where the picture is large."""
+    """Return the luma plane minus its mean. A large image is first averaged over blocks of pixels."""
     import numpy as np
 
     rows, columns = (max(1, side // SIDE_PIXELS) for side in samples.shape[:2])
@@ -149,7 +147,7 @@ def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
 
 
 def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np.float32]:
-    """Return the low frequencies of a plane with its edges continued by each combination of shares."""
+    """Return a plane's low DCT frequencies for each combination of padding its four edges by one of `shares`."""
     rows, columns = _continued(luma.shape[0], shares), _continued(luma.shape[1], shares)
     count = len(shares) ** 2
     found: NDArray[np.float32] = (rows @ luma @ columns.T).reshape(count, BLOCK, count, BLOCK)
@@ -158,9 +156,10 @@ def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np
 
 @lru_cache(maxsize=64)
 def _continued(size: int, shares: tuple[float, ...]) -> Any:
-    """Return the matrix from samples to frequencies, for each pair of shares that are missing before and behind.
+    """Return the stacked matrices from samples to DCT frequencies, one for each pair of crop fractions (start, end).
 
-    Shares are of the whole side. In their place the first and the last sample are continued.
+    The fractions refer to the uncropped side. The missing part is filled by repeating the first or last
+    sample.
     """
     import numpy as np
 
@@ -178,7 +177,7 @@ def _continued(size: int, shares: tuple[float, ...]) -> Any:
 
 @cache
 def _flip() -> Any:
-    """Return what mirroring does to the frequencies of a row: the odd ones change their sign."""
+    """Return the signs by which mirroring multiplies a row of DCT frequencies: the odd ones are negated."""
     import numpy as np
 
     return np.where(np.arange(1, BLOCK + 1) % 2, -1, 1).astype(np.float32)[None, :]

@@ -1,7 +1,7 @@
-"""One frame of an image with all its samples: alpha and 16 bits, which Pillow partly drops.
+"""Gives access to one frame of an image at full precision, including the alpha and 16 bits that Pillow may drop.
 
-Samples are arrays of shape (height, width, 3 or 4), of uint8 or uint16, with alpha that is not premultiplied. A large
-frame is read in strips, so that no second copy of it is needed.
+Samples are uint8 or uint16 arrays of shape (height, width, 3 or 4), with alpha that is not premultiplied. A
+large frame is read in strips, so that no second copy of it is needed.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ if TYPE_CHECKING:
 
 Samples: TypeAlias = "NDArray[Any]"
 Box: TypeAlias = tuple[int, int, int, int]
-"""Left, top, right, bottom."""
+"""A rectangle as (left, top, right, bottom)."""
 
 STRIP_PIXELS: Final = 2**15
-"""Few enough for the processor's cache, and for the allocator to reuse a strip's memory."""
+"""Pixels per strip: few enough to fit the CPU cache, and for the allocator to reuse a strip's memory."""
 
 RGBA: Final = 4
-"""Channels of samples with alpha."""
+"""The number of channels in an array with alpha."""
 
 OPAQUE: Final = 255
-"""Alpha of an 8-bit pixel that hides what is behind it."""
+"""The alpha value of a fully opaque 8-bit pixel."""
 
 TIFF_PLANAR: Final = 284
-"""TIFF tag PlanarConfiguration; 2 means that each channel is stored by itself."""
+"""The TIFF tag PlanarConfiguration. The value 2 means that each channel is stored separately."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,18 +43,18 @@ class Frame:
     width: int
     height: int
     crop: Callable[[Box], Samples]
-    """Returns the samples of a region."""
+    """A function that returns the samples inside a rectangle."""
     duration_ms: float | None = None
-    """None unless the frame is part of an animation."""
+    """How long the frame is displayed; None unless it is part of an animation."""
 
     @classmethod
     def of(cls, samples: Samples) -> Frame:
-        """Return a frame that reads from an array."""
+        """Wrap an array of samples as a frame."""
         height, width = samples.shape[:2]
         return cls(width=width, height=height, crop=lambda box: samples[box[1] : box[3], box[0] : box[2]])
 
     def strips(self) -> Iterator[Samples]:
-        """Yield the samples from top to bottom, some rows at a time."""
+        """Yield the frame's samples from top to bottom, in strips of about `STRIP_PIXELS`."""
         rows = max(1, STRIP_PIXELS // self.width)
         for top in range(0, self.height, rows):
             yield self.crop((0, top, self.width, min(top + rows, self.height)))
@@ -72,7 +72,7 @@ class Frame:
 
 
 def frame_of(picture: ImageFile, reopen: Callable[[], ImageFile]) -> Frame:
-    """Decode the frame at which a file stands. `reopen` opens the file at the same frame a second time.
+    """Decode the current frame of an open image at full depth. `reopen` must open the same frame again.
 
     Raises:
         ImageRejected: ``image-depth``, for samples that cannot be read without loss.
@@ -92,7 +92,7 @@ def frame_of(picture: ImageFile, reopen: Callable[[], ImageFile]) -> Frame:
 
 
 def shallow_frame(picture: Image) -> Frame:
-    """Decode a frame as Pillow converts it to 8 bits a sample."""
+    """Decode a frame with Pillow's own conversion to 8-bit RGB or RGBA."""
     import numpy as np
 
     picture.load()
@@ -109,7 +109,7 @@ def _deep_grey(picture: ImageFile, bits: int) -> Frame:
     import numpy as np
 
     picture.load()
-    # Where white is 0, low bytes that are only padding must stay 0.
+    # When inverting a WhiteIsZero image, low bytes that are only padding must stay 0.
     inversion = (0xFFFF if (np.asarray(picture) & 0xFF).any() else 0xFF00) if is_negative(picture) else 0
 
     def crop(box: Box) -> Samples:
@@ -122,10 +122,10 @@ def _deep_grey(picture: ImageFile, bits: int) -> Frame:
 
 
 def _deep_colour(picture: ImageFile, reopen: Callable[[], ImageFile], layout: str) -> Frame:
-    """Pillow keeps the high byte of each sample. Decoding again with the other byte order gives the low one."""
+    """Decode 16-bit colour. Pillow keeps only high bytes, so decode again in the other byte order for the low ones."""
     import numpy as np
 
-    if layout == "LA;16B":  # its four bytes fit into one pixel of RGBA
+    if layout == "LA;16B":  # 16-bit grey and alpha fit into the four bytes of one RGBA pixel
         pairs = _load_as(picture, "RGBA")
         return Frame(
             width=pairs.width,
@@ -148,7 +148,7 @@ def _deep_colour(picture: ImageFile, reopen: Callable[[], ImageFile], layout: st
 
 
 def _layout(picture: ImageFile) -> str:
-    """Return Pillow's name for how the samples lie in a PNG or TIFF file, its "raw mode"."""
+    """Return Pillow's "raw mode" for a PNG or TIFF, which names the layout of its samples."""
     arguments = picture.tile[0].args if picture.tile else ""
     return str(arguments[0] if isinstance(arguments, tuple) else arguments)
 
@@ -163,7 +163,7 @@ def _load_as(picture: ImageFile, layout: str) -> ImageFile:
 
 
 def turned(frame: Frame, turn: Transpose | None) -> Frame:
-    """Return a frame that is mirrored or rotated as it is read."""
+    """Return a view of a frame that is rotated or flipped lazily, as it is read."""
     if turn is None:
         return frame
     swaps = turn.name in {"TRANSPOSE", "TRANSVERSE", "ROTATE_90", "ROTATE_270"}
@@ -182,7 +182,7 @@ def turned(frame: Frame, turn: Transpose | None) -> Frame:
 
 
 def with_alpha(samples: Samples) -> Samples:
-    """Return a copy of samples that has an alpha channel, an opaque one if they had none."""
+    """Return an RGBA copy of the samples, adding an opaque alpha channel if they have none."""
     import numpy as np
 
     found = np.full((*samples.shape[:2], RGBA), np.iinfo(samples.dtype).max, samples.dtype)
@@ -192,7 +192,7 @@ def with_alpha(samples: Samples) -> Samples:
 
 
 def flatten(samples: Samples) -> Samples:
-    """Return RGB of 8 bits: the high bytes of the samples, laid over white."""
+    """Convert samples to 8-bit RGB by taking their high bytes and compositing them onto white."""
     import numpy as np
 
     if samples.dtype != np.uint8:

@@ -1,4 +1,4 @@
-"""Smaller copies of large images, made without a second full-size copy in memory."""
+"""Scales large images down without making a second full-size copy in memory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def strips_of(pixels: Pixels, row_multiple: int = 1) -> Iterator[Image]:
-    """Yield an image from top to bottom; the height of each strip but the last is a multiple of `row_multiple`."""
+    """Yield an image in strips from top to bottom. All but the last have a height divisible by `row_multiple`."""
     from PIL import Image
 
     rows, row_bytes = row_multiple * max(1, STRIP_PIXELS // (row_multiple * pixels.width)), 3 * pixels.width
@@ -24,7 +24,7 @@ def strips_of(pixels: Pixels, row_multiple: int = 1) -> Iterator[Image]:
 
 
 def reduced(pixels: Pixels, max_pixels: int) -> Pixels:
-    """Return an image averaged over square blocks until it has at most `max_pixels`; a small one as it is."""
+    """Shrink an image to at most `max_pixels` by averaging square blocks. A smaller image is returned unchanged."""
     width, height = pixels.width, pixels.height
     if width * height <= max_pixels:
         return pixels

@@ -1,4 +1,4 @@
-"""Small plain PNG files, decoded and hashed together: one by one, most of the time goes into a decoder's start."""
+"""Decodes and hashes small PNG files in bulk, because one by one most of the time goes into starting the decoder."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from .plain_png import decode_alike
 
 
 def read_together(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:
-    """Yield position, pixels and perceptual hash of those that are small and plain."""
+    """Yield (index, pixels, perceptual hash) for each file that `plain_png` can decode, and skip the others."""
     for positions, pictures in decode_alike(files):
         height, width = pictures.shape[1:3]
         for position, samples, look in zip(positions, pictures, perceptual_hashes(pictures), strict=True):

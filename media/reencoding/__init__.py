@@ -1,1 +1,1 @@
-"""Writing an image file again with other pixels, in its own format and with everything else that it holds."""
+"""Re-encodes an image file with edited pixels, preserving its format, settings and metadata."""

@@ -1,6 +1,7 @@
-"""Writes an AVIF again, with its profile, EXIF, XMP, orientation and frames. Pillow writes 8 bits a sample and no more.
+"""Re-encodes an AVIF, keeping its profile, EXIF, XMP, orientation and frames. Pillow writes only 8 bits per sample.
 
-Source: AV1 Image File Format 1.1; the `av1C` box is in "AV1 Codec ISO Media File Format Binding", section 2.3.
+Source: AV1 Image File Format 1.1; the `av1C` box is in "AV1 Codec ISO Media File Format Binding", section
+2.3.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ HIGH_DEPTH: Final = 0x40
 SUBSAMPLING: Final[Mapping[int, str]] = MappingProxyType(
     {0x00: "4:4:4", 0x08: "4:2:2", 0x0C: "4:2:0", 0x1C: "4:0:0"}
 )
-"""By the bits of `av1C` for monochrome and for the two directions."""
+"""The chroma subsampling for each value of the monochrome and subsampling bits in the `av1C` box."""
 
 LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
     {
@@ -36,11 +37,11 @@ LOSSES: Final[Mapping[bytes, str]] = MappingProxyType(
         b"udes": "Its user description was removed.",
     }
 )
-"""Items, references and properties that Pillow does not write."""
+"""The note for the user on each AVIF item, reference or property that Pillow does not write."""
 
 
 def reencode_avif(data: bytes, edit: Edit) -> Written:
-    """Return an AVIF with changed pixels, of about the same size."""
+    """Re-encode an AVIF with edited pixels, at about the same file size."""
     picture = open_checked(data)
     turn = find_turn(picture)
     flags = next((box.content[2] for box in _properties(data) if box.name == b"av1C"), 0)
@@ -83,7 +84,7 @@ def _parts(data: bytes) -> Iterator[bytes]:
 
 
 def _with_colours(fresh: bytes, original: bytes) -> bytes:
-    """Return a file with the primaries and the transfer function of the original: Pillow states those of sRGB."""
+    """Copy the original's colour primaries and transfer function into the new file, for which Pillow states sRGB's."""
     old = next((box for box in _properties(original) if box.name == b"colr" and box.begins(b"nclx")), None)
     if old is None or len(old.content) < 8:
         return fresh
@@ -92,5 +93,5 @@ def _with_colours(fresh: bytes, original: bytes) -> bytes:
             whole = fresh[box.start : box.end]
             return fresh.replace(
                 whole, whole[:12] + bytes(old.content[4:8]) + whole[16:]
-            )  # tracks repeat the box
+            )  # replace all occurrences, because animation tracks repeat the box
     return fresh

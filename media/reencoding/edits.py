@@ -1,7 +1,7 @@
-"""What the writers of all formats share: the edit that they apply, the orientation, and the choice of a quality.
+"""Provides what the re-encoders of all formats share: the `Edit` interface, orientation and the choice of quality.
 
-An edit sees each frame as viewers display it. The file keeps the orientation in which it was stored, so its EXIF, XMP,
-thumbnail and gain map all stay true.
+An edit sees each frame upright. The file keeps its stored orientation, so its EXIF, XMP, thumbnail and gain
+map stay correct.
 """
 
 from __future__ import annotations
@@ -24,17 +24,17 @@ from ..pixels.samples import RGBA, Box, Frame, Samples, turned
 Setting = TypeVar("Setting")
 
 QUALITIES: Final = range(20, 101, 5)
-"""Those of WebP and AVIF among which a file's own is looked for."""
+"""The WebP and AVIF qualities that are searched to estimate the original file's quality."""
 QUALITY_RAISED: Final = "It was encoded at a higher quality than the original, which the watermark needs."
 
 INK_GAIN_MAX: Final = 4
-"""An ink has little effect under much of another one. It is moved at most this many times as far as on white."""
+"""A CMYK ink has little effect under much of another, so its change is amplified, by at most this factor."""
 
 _INVERSES: Final = {Transpose.ROTATE_90: Transpose.ROTATE_270, Transpose.ROTATE_270: Transpose.ROTATE_90}
 
 
 class Survival(IntEnum):
-    """What is left of an edit after lossy encoding."""
+    """How well a pixel edit, such as a watermark, survived lossy encoding."""
 
     LOST = 0
     WEAK = 1
@@ -42,29 +42,29 @@ class Survival(IntEnum):
 
 
 class Edit(Protocol):
-    """A change to the frames of one file."""
+    """A change to the pixels of each frame of one file, such as adding a watermark."""
 
     def apply(self, samples: Samples) -> Samples:
-        """Return the next frame, changed, in an array of the same shape and type."""
+        """Edit the next frame, and return an array of the same shape and type."""
 
     def survival(self, samples: Samples) -> Survival:
-        """Judge the first frame as it was decoded again."""
+        """Report how well the edit survived, given the first frame after encoding and decoding."""
 
 
 def edited_frames(data: bytes, edit: Edit, turn: Transpose | None) -> Iterator[Samples]:
-    """Yield the changed frames of a file in their stored orientation; `turn` displays them."""
+    """Yield a file's edited frames in their stored orientation. `turn` is the rotation that makes them upright."""
     is_stored = format_of(data) in AS_STORED
     for frame in read_frames(data):
         yield as_stored(edit.apply((turned(frame, turn) if is_stored else frame).samples()), turn)
 
 
 def as_stored(samples: Samples, turn: Transpose | None) -> Samples:
-    """Undo the turn that displays a frame."""
+    """Convert an upright frame back to its stored orientation, by undoing `turn`."""
     return samples if turn is None else turned(Frame.of(samples), _INVERSES.get(turn, turn)).samples()
 
 
 def with_changed_boxes(frames: Iterable[Samples]) -> Iterator[tuple[Samples, Box]]:
-    """Yield each frame with a box around all that differs from the frame before; it starts at even coordinates."""
+    """Yield each frame with the bounding box of its changes from the previous one. Boxes start at even coordinates."""
     before = None
     for samples in frames:
         box = (0, 0, samples.shape[1], samples.shape[0])
@@ -79,7 +79,7 @@ def with_changed_boxes(frames: Iterable[Samples]) -> Iterator[tuple[Samples, Box
 
 
 def channels_of(samples: Samples, *, is_grey: bool, has_alpha: bool) -> Samples:
-    """Return the channels that a file stores: grey or RGB, with or without alpha."""
+    """Convert RGB or RGBA samples to the channels that a file stores: grey or RGB, with or without alpha."""
     colours = samples[..., :3]
     if is_grey:
         colours = ((colours.sum(axis=2, keepdims=True, dtype=np.uint32) + 1) // 3).astype(samples.dtype)
@@ -91,7 +91,7 @@ def channels_of(samples: Samples, *, is_grey: bool, has_alpha: bool) -> Samples:
 
 
 def inks_for(inks: Samples, rgb: Samples) -> Samples:
-    """Return CMYK close to `inks` that Pillow converts to about this RGB. Black changes only where the colours cannot."""
+    """Adjust CMYK `inks` so that Pillow converts them to about `rgb`. Black changes only where C, M and Y cannot."""
     found = np.empty_like(inks)
     for row, (old, wanted) in enumerate(zip(inks, rgb, strict=True)):
         clear = 1 - old.astype(np.float32) / 255
@@ -105,12 +105,12 @@ def inks_for(inks: Samples, rgb: Samples) -> Samples:
 
 
 def image_of(channels: Samples) -> Image.Image:
-    """Return 8-bit grey or RGB, with or without alpha, as Pillow holds it."""
+    """Convert an 8-bit grey or RGB array, with or without alpha, to a Pillow image."""
     return Image.fromarray(channels[..., 0] if channels.shape[2] == 1 else channels)
 
 
 def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
-    """Return the file that Pillow writes."""
+    """Encode an image with Pillow in the format `decoder`, and return the file's bytes."""
     file = io.BytesIO()
     image.save(file, decoder, **options)
     return file.getvalue()
@@ -119,7 +119,7 @@ def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
 def first_sturdy(
     settings: Sequence[Setting], encode: Callable[[Setting], bytes], edit: Edit, turn: Transpose | None
 ) -> Setting:
-    """Return the first setting that leaves an edit sturdy, or else the first that leaves most of it.
+    """Return the first encoder setting under which the edit is sturdy, or else the one that preserves it best.
 
     `encode` returns a file of the first frame in its stored orientation, without metadata.
     """
@@ -134,9 +134,9 @@ def first_sturdy(
 def choose_quality(
     encode: Callable[[int], bytes], size: int, edit: Edit, turn: Transpose | None
 ) -> tuple[int, tuple[str, ...]]:
-    """Return the quality that gives about `size` bytes, or a higher one that the edit needs, and the note on that.
+    """Return the quality that gives about `size` bytes, raised if the edit needs it, and a note if it was raised.
 
-    WebP and AVIF files do not state their quality.
+    WebP and AVIF files do not state their quality, so it is estimated from their size.
     """
     encode = cache(encode)
     at = min(bisect_left(QUALITIES, size, key=lambda quality: len(encode(quality))), len(QUALITIES) - 1)

@@ -1,4 +1,4 @@
-"""Writes a JPEG again with its own quantisation tables, subsampling and scan order, its segments and its trailer."""
+"""Re-encodes a JPEG, keeping its quantisation tables, subsampling, scan order, metadata and appended data."""
 
 from __future__ import annotations
 
@@ -27,25 +27,26 @@ from .edits import (
 from .written import Written
 
 STEPS: Final = ((255, 0), (12, 3), (8, 5), (4, 7), (2, 14))
-"""Settings from the file's own tables to the finest: the largest quantisation step, and up to which frequency it applies.
+"""Ever finer quantisation settings to try, as (largest step allowed, highest frequency to which that applies).
 
-The pixels of a JPEG lie in the middle of its quantisation steps, so the same tables undo any change of less than half a step.
-A watermark lies in the low frequencies of brightness, and only their steps are divided.
+The first keeps the file's own tables. A JPEG's coefficients lie in the middle of their quantisation steps, so
+the same tables undo any change of less than half a step. A watermark is in the low luma frequencies, so only
+their steps are refined.
 """
 
 ADOBE: Final = b"Adobe"
 TRANSFORM_AT: Final = 11
-"""Where Adobe's segment says how colours are stored: 0 for RGB and CMYK, 1 for YCbCr, 2 for YCCK."""
+"""The offset of the colour transform in Adobe's APP14 segment: 0 for RGB and CMYK, 1 for YCbCr, 2 for YCCK."""
 
 
 def reencode_jpeg(data: bytes, edit: Edit) -> Written:
-    """Return a JPEG with changed pixels; grey stays grey and CMYK stays CMYK."""
+    """Re-encode a JPEG with edited pixels. Grey stays grey, and CMYK stays CMYK."""
     picture: Any = open_checked(data)
     turn, mode = find_turn(picture), picture.mode
     options, notes = _options(picture)
     tables = [picture.quantization[layer[3]] for layer in picture.layer]
     if mode == "CMYK" and picture.info.get("adobe_transform") == 2:
-        tables = tables[:1]  # those of YCCK's colour differences are too coarse for inks
+        tables = tables[:1]  # YCCK's chroma tables are too coarse for CMYK channels
     inks = np.asarray(picture) if mode == "CMYK" else None
     del picture
     image = _image(next(edited_frames(data, edit, turn)), inks, is_grey=mode == "L")
@@ -68,7 +69,7 @@ def reencode_jpeg(data: bytes, edit: Edit) -> Written:
 
 
 def _options(picture: Any) -> tuple[dict[str, Any], list[str]]:
-    """Return Pillow's options for what the file's frame header says, and a note on what Pillow cannot write."""
+    """Return the Pillow options that reproduce a JPEG's subsampling and scan mode, with notes on what they cannot."""
     is_rgb = (
         picture.mode == "RGB"
         and "jfif" not in picture.info
@@ -94,7 +95,7 @@ def _image(samples: Samples, inks: Samples | None, *, is_grey: bool) -> Image.Im
 
 
 def _finer(table: Sequence[int], largest: int, frequency: int) -> list[int]:
-    """Divide steps by whole numbers, so that the old values can still be stored exactly."""
+    """Reduce the low-frequency steps of a quantisation table by integer factors, so the old values stay exact."""
     return [
         max(step // -(-step // largest), 1) if step and sum(divmod(index, 8)) <= frequency else step
         for index, step in enumerate(table)

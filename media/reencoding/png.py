@@ -1,4 +1,4 @@
-"""Writes a PNG or animated PNG again: new pixel data between its own chunks.
+"""Re-encodes a PNG or animated PNG, replacing its pixel data and keeping its other chunks.
 
 Source: PNG third edition, sections 11 (chunks) and 14.2 (what an editor may copy).
 """
@@ -22,29 +22,29 @@ from .edits import Edit, channels_of, edited_frames, encoded, image_of, with_cha
 from .written import Written
 
 GREY, RGB, PALETTE, ALPHA = 0, 2, 3, 4
-"""Colour types, and the bit that adds an alpha channel."""
+"""The PNG colour types, and the bit that adds an alpha channel to them."""
 
 STILL_TRUE: Final = frozenset(
     b"IEND PLTE acTL bKGD cHRM cICP cLLI gAMA gdAT gmAP iCCP mDCV pCAL sBIT sCAL sPLT sRGB sTER tIME".split()
 )
-"""Chunks whose names forbid an editor to copy them unless it knows them, and which a faint change leaves true."""
+"""PNG chunks that are flagged unsafe to copy, but remain valid after a faint change to the pixels."""
 REPLACED: Final = frozenset({b"IHDR", b"IDAT", b"fcTL", b"fdAT", b"tRNS", b"hIST", b"iDOT", b"caBX"})
-"""Chunks about the old pixel data, and the C2PA manifest, which signing writes again."""
+"""The chunks that are not copied: those about the old pixel data, and the C2PA manifest, which signing rewrites."""
 
 SAFE_TO_COPY: Final = 0x20
-"""Bit of a name's last letter."""
+"""PNG's safe-to-copy bit, in the last letter of a chunk's name."""
 FILTER_UP: Final = 2
 SAMPLED_FROM_ROWS: Final = 256
 SAMPLE_BANDS: Final = 4
 SAMPLE_BAND_ROWS: Final = 12
 RUNS_LARGER_MAX: Final = 1.05
-"""Size of the run-length encoded sample over that of the usual encoding."""
+"""Run-length encoding is chosen if it makes a sample of rows at most this many times larger than the default."""
 _DISPOSAL_AT: Final = 24
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Layout:
-    """How the old file stores a pixel, and how the new one does."""
+    """The bit depth and colour type of the original PNG, and those of the re-encoded one."""
 
     old_depth: int
     old_colour: int
@@ -68,7 +68,7 @@ class _Layout:
 
 
 def reencode_png(data: bytes, edit: Edit) -> Written:
-    """Return a PNG with changed pixels. A palette becomes RGB and a transparent colour an alpha channel."""
+    """Re-encode a PNG with edited pixels. A palette becomes RGB, and a colour key becomes an alpha channel."""
     chunks = list(png_chunks(data))
     by_name = {chunk.name: bytes(chunk.content) for chunk in reversed(chunks) if chunk.name != b"IDAT"}
     controls = [chunk for chunk in chunks if chunk.name == b"fcTL" and b"acTL" in by_name]
@@ -103,7 +103,7 @@ def _is_still_true(name: bytes, layout: _Layout) -> bool:
 
 
 def _uncovers_canvas(controls: Sequence[Chunk], header: bytes) -> bool:
-    """Tell whether an animation may show its transparent canvas, whatever its colour type."""
+    """Return whether an APNG may expose its transparent canvas, which needs alpha whatever its colour type is."""
     if not controls:
         return False
     first = controls[0].content
@@ -133,7 +133,7 @@ def _background(by_name: dict[bytes, bytes], layout: _Layout) -> bytes:
 def _pixel_chunks(
     frames: Iterator[Samples], controls: Sequence[Chunk], layout: _Layout, *, has_default: bool
 ) -> Iterator[bytes]:
-    """Yield the image outside any animation, then each frame with its own delay; a frame replaces what has changed."""
+    """Yield the chunks of the default image and of each animation frame. A frame stores only its changed region."""
     stored = (channels_of(frame, is_grey=layout.is_grey, has_alpha=layout.has_alpha) for frame in frames)
     if has_default:
         yield png_chunk(b"IDAT", _compressed(next(stored)))
@@ -154,9 +154,9 @@ def _control(number: int, box: Box, delay: bytes) -> bytes:
 
 
 def encode_png(image: Image.Image, **options: Any) -> bytes:
-    """Return a PNG, run-length encoded where a sample shows that zlib's search for repeats gains little.
+    """Encode a PNG, using fast run-length compression if a sample of rows shows that it is nearly as small.
 
-    That holds for photographs and most generated images, and takes a quarter of the time.
+    That is true of photographs and most generated images, and takes a quarter of the time.
     """
     if image.height >= SAMPLED_FROM_ROWS:
         tops = (image.height * (2 * band + 1) // (2 * SAMPLE_BANDS) for band in range(SAMPLE_BANDS))
@@ -171,7 +171,7 @@ def encode_png(image: Image.Image, **options: Any) -> bytes:
 
 
 def _compressed(channels: Samples) -> bytes:
-    """Return filtered and compressed rows. Pillow chooses better filters, but cannot write colour of 16 bits."""
+    """Filter and compress pixels into IDAT data. Pillow chooses better filters, but cannot write 16-bit colour."""
     if channels.dtype == np.uint8:
         file = encode_png(image_of(channels))
         return b"".join(chunk.content for chunk in png_chunks(file) if chunk.name == b"IDAT")

@@ -1,4 +1,4 @@
-"""Chooses the writer for a file's format."""
+"""Re-encodes an image file with the re-encoder for its format."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ WRITERS: Final[Mapping[Format, Callable[[bytes, Edit], Written]]] = MappingProxy
 
 
 def reencode(data: bytes, edit: Edit) -> Written:
-    """Return a file with changed pixels and without its C2PA manifest. `decode_image` must have accepted it."""
+    """Apply a pixel edit to a file, dropping its C2PA manifest. `decode_image` must have accepted the file."""
     found = format_of(data)
     if found is None or found not in WRITERS:
         raise ValueError("expected an image of a format that can be marked")

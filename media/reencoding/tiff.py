@@ -1,7 +1,6 @@
-"""Writes a TIFF again without loss: new strips for each page, with the page's other fields and its EXIF and GPS.
+"""Re-encodes a TIFF losslessly, writing new strips for each page and keeping its other fields, EXIF and GPS.
 
-Pillow writes neither colour of 16 bits nor, in a compressed file, the EXIF directory.
-
+Pillow is not used, because it writes neither 16-bit colour nor the EXIF directory of a compressed file.
 Source: TIFF 6.0, sections 2, 8 and 14; Adobe's technical note on deflate.
 """
 
@@ -25,7 +24,7 @@ from .edits import Edit, as_stored, channels_of, inks_for
 from .written import Written
 
 Fields: TypeAlias = dict[int, tuple[int, bytes]]
-"""Type and value, by tag."""
+"""The fields of a TIFF directory, as (type, value) by tag."""
 
 WIDTH, HEIGHT, BITS, COMPRESSION, PHOTOMETRIC = 256, 257, 258, 259, 262
 STRIP_OFFSETS, CHANNELS, STRIP_ROWS, STRIP_BYTES, PREDICTOR, EXTRA_SAMPLES = 273, 277, 278, 279, 317, 338
@@ -40,7 +39,7 @@ REPLACED: Final = frozenset(
     {266, 280, 281, 284, 288, 289, 292, 293, PREDICTOR, 320, 347, C2PA_TAG}
     | {*range(322, 326), *range(EXTRA_SAMPLES, 342), *range(512, 522), *range(529, 533)}
 )
-"""Tags that describe how the old pixels were stored, and the C2PA manifest, which signing writes again."""
+"""The tags that are not copied: those about the old pixel storage, and the C2PA manifest, which signing rewrites."""
 
 REMOVED: Final[Mapping[int, str]] = MappingProxyType(
     {
@@ -51,7 +50,7 @@ REMOVED: Final[Mapping[int, str]] = MappingProxyType(
 
 
 def reencode_tiff(data: bytes, edit: Edit) -> Written:
-    """Return a TIFF with changed pixels; grey, CMYK, alpha, 16 bits and all pages stay."""
+    """Re-encode a TIFF with edited pixels, keeping all pages, grey, CMYK, alpha and 16-bit depth."""
     tiff = Tiff.of(data)
     if tiff is None:
         raise ValueError("expected a TIFF")
@@ -98,7 +97,7 @@ def _notes(tiff: Tiff, page: Directory, channels: int) -> Iterator[str]:
 
 
 def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tuple[Samples, int]:
-    """Return the channels to store, upright, and what they mean."""
+    """Return the upright channels to store for a page, and their PhotometricInterpretation value."""
     if photometric == CMYK:
         picture = open_checked(data)
         picture.seek(page)
@@ -108,9 +107,9 @@ def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tup
 
 
 def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str], *, depth: int) -> Fields:
-    """Return the fields of a directory, after adding the directories to which they point to the new file."""
+    """Return a directory's fields, after copying its EXIF, GPS and interoperability subdirectories into `file`."""
     fields: Fields = {}
-    room = len(tiff.data)  # fields may all point to the same bytes
+    room = len(tiff.data)  # limit the total, since all fields may point to the same bytes
     for tag, field in directory.fields.items():
         if tag in SUBDIRECTORIES and depth < 2:
             inner = _copied(tiff, tiff.directory(tiff.first_number(field)), file, notes, depth=depth + 1)
@@ -164,6 +163,6 @@ def _add_directory(tiff: Tiff, file: bytearray, fields: Fields) -> int:
 
 
 def _add(file: bytearray, value: bytes) -> int:
-    """Add bytes at an even offset, and return it."""
+    """Append bytes to the file at an even offset, and return that offset."""
     file += bytes(len(file) & 1) + value
     return len(file) - len(value)

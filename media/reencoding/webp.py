@@ -1,4 +1,4 @@
-"""Writes a WebP again: new pixel data between its own chunks. Lossless stays lossless.
+"""Re-encodes a WebP, replacing its pixel data and keeping its other chunks. A lossless file stays lossless.
 
 Source: RFC 9649, section 2.7.
 """
@@ -18,14 +18,14 @@ from .written import Written
 
 PIXEL_CHUNKS: Final = frozenset({b"ALPH", b"VP8 ", b"VP8L"})
 FRAME_HEAD_BYTES: Final = 16
-"""Place, size, duration and flags of a frame."""
+"""The size of an ANMF frame's header: position, size, duration and flags."""
 NOT_BLENDED: Final = b"\x02"
 MANIFEST: Final = b"C2PA"
-"""Signing writes it again."""
+"""The chunk of the C2PA manifest. It is dropped, because signing rewrites it."""
 
 
 def reencode_webp(data: bytes, edit: Edit) -> Written:
-    """Return a WebP with changed pixels; the frames of an animation keep their durations."""
+    """Re-encode a WebP with edited pixels. The frames of an animation keep their durations."""
     chunks = list(webp_chunks(data))
     animation = [chunk for chunk in chunks if chunk.name == b"ANMF"]
     inner = webp_chunks(bytes(animation[0].content), FRAME_HEAD_BYTES) if animation else chunks
@@ -53,7 +53,7 @@ def reencode_webp(data: bytes, edit: Edit) -> Written:
 
 
 def _encoded(samples: Samples, quality: int | None) -> bytes:
-    """Return a file of one frame; without a quality it is lossless, also under transparent pixels."""
+    """Encode one frame as a WebP file. A quality of None is lossless, even for the colours of transparent pixels."""
     if quality is None:
         return encoded(image_of(samples), "WEBP", lossless=True, exact=True)
     return encoded(image_of(samples), "WEBP", quality=quality)
@@ -66,7 +66,7 @@ def _pixel_chunks(file: bytes) -> bytes:
 
 
 def _frames(frames: Iterator[Samples], animation: Sequence[Chunk], quality: int | None) -> Iterator[bytes]:
-    """Yield each frame with its own duration; it replaces what has changed."""
+    """Yield an ANMF chunk for each frame, with its original duration and only its changed region."""
     for old, (samples, box) in zip(animation, with_changed_boxes(frames), strict=False):
         pixels = _pixel_chunks(_encoded(samples[box[1] : box[3], box[0] : box[2]], quality))
         yield webp_chunk(b"ANMF", _place(box) + bytes(old.content[12:15]) + NOT_BLENDED + pixels)

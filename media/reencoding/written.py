@@ -1,4 +1,4 @@
-"""The result of changing an image file."""
+"""Defines the result of editing an image file: the new bytes, and notes on what was lost."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Written:
-    """A file that was written again."""
+    """An edited image file, with notes for the user."""
 
     data: bytes
     notes: tuple[str, ...] = ()
-    """A sentence for each thing that could not be kept."""
+    """One sentence for each property of the original file that could not be preserved."""
 
     def noting(self, note: str) -> Written:
         """Return the same file with one more note."""
         return Written(data=self.data, notes=(*self.notes, note))
 
     def then(self, change: Callable[[bytes], Written]) -> Written:
-        """Return the file after a further change, with the notes of both."""
+        """Apply a further edit to the file, and merge its notes with the existing ones."""
         changed = change(self.data)
         return Written(data=changed.data, notes=tuple(dict.fromkeys((*self.notes, *changed.notes))))

@@ -1,7 +1,8 @@
-"""A watermark: 8 bytes in the pixels of a picture, which everybody can read.
+"""Embeds and reads invisible watermarks, which carry an 8-byte code in an image's pixels.
 
-Owns the pattern, and `read`. Setting one is for producers (`media.watermark.embedding`). It needs numpy and Pillow, so it is to
-be imported where pixels are looked at.
+facechain's own watermark is public: reading it needs no key. `read` is the entry point for reading, and
+`embedding.embed` for writing. The package needs NumPy and Pillow, so import it only where pixels are
+processed.
 """
 
 from .reading import FALSE_CLAIM_BOUND, Found, read

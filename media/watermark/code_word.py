@@ -1,11 +1,11 @@
-"""The code word of a watermark: how 8 bytes become 672 signs that survive errors, and how they are found again.
+"""Implements the watermark's error-correcting code, which expands 8 bytes into 672 signs and recovers them.
 
-Owns the bits: the 8 bytes, a check value, and bits that whoever sets a watermark may choose, so that the code word
-suits the picture. They go through a convolutional code that bites its own tail. It has no begin and no end, so no bit
-is weaker than others.
-
-Source: the code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional codes with maximal free
-distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19, 1973), sent twice: free distance 44.
+A "word" consists of the 8 bytes, a check value, and free bits that the embedder chooses so that the code word
+suits the image. It is encoded with a tail-biting convolutional code, which has no start or end, so no bit is
+weaker than the others.
+Source: the code is the best one of rate 1/3 and memory 10 (K. J. Larsen, "Short convolutional codes with
+maximal free distance for rates 1/2, 1/3 and 1/4", IEEE Transactions on Information Theory 19, 1973), sent
+twice: free distance 44.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from ..watermark_code import CODE_BYTES
 CHECK_BYTES: Final = 3
 FREE_BITS: Final = 24
 BITS: Final = 8 * (CODE_BYTES + CHECK_BYTES) + FREE_BITS
-"""Of a word: before it is coded."""
+"""The number of bits before error-correction coding: the code, its check value and the free bits."""
 
 GENERATORS: Final = (0o2353, 0o2671, 0o3175) * 2
 MEMORY: Final = 10
 CODED: Final = BITS * len(GENERATORS)
-"""Signs of a code word."""
+"""The number of signs (coded bits) in a code word."""
 
 OPEN: Final = -1
-"""A bit of a word that is not given."""
+"""The placeholder for a free bit whose value has not been chosen yet."""
 
 _CHECK_TAG: Final = "facechain/watermark/v1"
 _STATES: Final = 1 << MEMORY
@@ -42,14 +42,14 @@ Signs = NDArray[np.float32]
 
 
 def word_of(code: bytes) -> Word:
-    """Return the word of 8 bytes; its free bits are `OPEN`."""
+    """Return the bits of an 8-byte code and its check value, with the free bits set to `OPEN`."""
     word = np.full(BITS, OPEN, np.int8)
     word[_GIVEN] = np.unpackbits(np.frombuffer(code + _check_value(code), np.uint8))
     return word
 
 
 def code_of(word: Word) -> bytes | None:
-    """Return the 8 bytes of a word without open bits; None when the check value is another one."""
+    """Extract the 8-byte code from decoded bits, or return None if the check value does not match."""
     told = np.packbits(word[_GIVEN]).tobytes()
     code, check = told[:CODE_BYTES], told[CODE_BYTES:]
     return code if check == _check_value(code) else None
@@ -60,17 +60,17 @@ def _check_value(code: bytes) -> bytes:
 
 
 def encode(word: Word) -> Signs:
-    """Return the signs, 1 and -1, that a word without open bits is coded into."""
+    """Convolutionally encode a word, whose free bits must be set, into signs of +1 and -1."""
     taps = np.array([[generator >> age & 1 for age in range(MEMORY + 1)] for generator in GENERATORS])
     history = np.stack([np.roll(word, age) for age in range(MEMORY + 1)])
     return (taps @ history % 2 * 2 - 1).T.ravel().astype(np.float32)
 
 
 def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:
-    """Return the words whose code words are nearest to rows of `CODED` numbers, of which signs and sizes count.
+    """Decode each row of `CODED` soft values into the word with the nearest code word.
 
-    The bits that `wanted` gives are as there. This is Viterbi's algorithm, twice around the word: by the second lap, the
-    state in which the tail is bitten is known.
+    Bits that are set in `wanted` are forced to those values. This is the Viterbi algorithm, run twice around
+    the tail-biting word, so that the start state is known by the second lap.
     """
     rows = len(soft)
     gains = soft.reshape(rows, BITS, len(GENERATORS)).transpose(1, 0, 2) @ _outputs().T
@@ -88,7 +88,7 @@ def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word
 
 
 def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
-    """Return the bits of the middle of two laps, which know what comes before and after them."""
+    """Trace the Viterbi path back, and return the bits from the middle of its two laps, where they are most reliable."""
     every = np.arange(len(state))
     bits = np.empty((len(state), 2 * BITS), np.int8)
     for step in range(2 * BITS - 1, -1, -1):
@@ -100,7 +100,7 @@ def _trace_back(state: NDArray[np.intp], had_one: NDArray[np.bool_]) -> Word:
 
 @cache
 def _outputs() -> NDArray[np.float32]:
-    """Return what goes out for each register: the newest bit, which is its lowest, and the `MEMORY` bits before it."""
+    """Return the encoder's output signs for each register value: the newest bit (lowest) and `MEMORY` earlier bits."""
     return np.array(
         [
             [(register & generator).bit_count() % 2 * 2 - 1 for generator in GENERATORS]

@@ -1,6 +1,6 @@
-"""The detail of a picture, in which a watermark hides: a small grey copy, levelled.
+"""Extracts the fine detail in which the watermark is embedded, from a small grey "working copy" of the image.
 
-Owns the working copy. All have the same area, so that the size of a picture does not matter, and its shape hardly.
+All working copies have the same area, so the image's size does not matter and its aspect ratio hardly does.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from ..pixels.image import Pixels
 
 SIDE: Final = 320
-"""Of a working copy, if it is square."""
+"""The working copy has the area of a square with this many pixels a side."""
 
 FINE: Final = 4
-"""Samples over which light is averaged before it counts as the ground under a detail."""
+"""The low-pass filter averages over this many pixels. Detail is the image minus its low-pass version."""
 
 FLAT: Final = 16.0
-"""Added to the mean square of the detail, so that nothing is made of the noise in flat places."""
+"""Added to the local mean square of the detail, so that normalising does not amplify noise in flat regions."""
 
 CLIP: Final = 2.5
 
@@ -34,7 +34,7 @@ Light = NDArray[np.float32]
 
 
 def grey_of(pixels: Pixels) -> Image:
-    """Return the luma of a picture."""
+    """Convert pixels to a greyscale Pillow image."""
     from PIL import Image
 
     grey, top = Image.new("L", (pixels.width, pixels.height)), 0
@@ -45,7 +45,7 @@ def grey_of(pixels: Pixels) -> Image:
 
 
 def working_copy(grey: Image, side: int = SIDE) -> Light:
-    """Return a picture with the area of a square of this side."""
+    """Resize a grey image to an area of `side` squared, keeping its aspect ratio, and return it as a float array."""
     from PIL.Image import Resampling
 
     scale = side / math.sqrt(grey.width * grey.height)
@@ -54,14 +54,14 @@ def working_copy(grey: Image, side: int = SIDE) -> Light:
 
 
 def level(light: Light) -> tuple[Light, Light]:
-    """Return the detail, about as strong everywhere, and how strong it was."""
+    """High-pass filter an image and normalise its local contrast. Return (normalised detail, local contrast)."""
     detail = light - _ground(light)
     strength = np.sqrt(_ground(detail * detail).clip(0) + FLAT)
     return np.clip(detail / strength, -CLIP, CLIP), strength
 
 
 def _ground(light: Light) -> Light:
-    """Return light without what changes within a few samples."""
+    """Low-pass filter an image by scaling it down by `FINE` and up again."""
     from PIL import Image
 
     height, width = light.shape
@@ -71,7 +71,7 @@ def _ground(light: Light) -> Light:
 
 
 def fold(detail: Light, tile: int) -> Carriers:
-    """Return the waves of a picture that was neither cut nor turned."""
+    """Sum the image's tiles and return the complex amplitude of each watermark wave. Assumes no crop or rotation."""
     height, width = detail.shape
     rows, columns = -(-height // tile), -(-width // tile)
     whole = np.zeros((rows * tile, columns * tile), np.float32)

@@ -1,7 +1,7 @@
-"""Sets a watermark: 8 bytes in the pixels of a picture, which are hard to see, and which everybody can read.
+"""Embeds facechain's watermark, choosing its strength so that it is barely visible but survives JPEG copies.
 
-Owns how strong it is, and which pictures can carry one. What it is made of, and how it is read, is for
-`media.watermark`. The same picture and bytes give the same pixels, up to the rounding of another machine.
+`waves` defines the pattern, and `reading` detects it. The same image and code give the same pixels, apart
+from floating-point differences between machines.
 """
 
 from __future__ import annotations
@@ -36,66 +36,71 @@ from .waves import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Trial:
-    """A JPEG copy, and how clear the watermark must be in it. The limits leave a reserve for other copies."""
+    """A test JPEG copy, and how clearly the watermark must survive it. The limits leave a reserve for other copies."""
 
     quality: int
     reduction: int = 1
     margin: float = 0.0
-    """Share that is cut off each side."""
+    """The fraction of the image that is cropped off each side."""
     errors: float = 0.22
-    """Greatest share of wrong signs."""
+    """The largest acceptable fraction of wrong signs."""
     agreement: float = 6.0
-    """Least agreement of the pilots. A cropped copy needs more, because its position has to be searched for."""
+    """The lowest acceptable pilot correlation. A cropped copy needs more, because its position must be searched for."""
     amplitude: float = 0.0
-    """Least mean size of the carriers in the wanted direction. In a screenshot they compete with the page's text."""
+    """The lowest acceptable mean amplitude of the carriers. In a screenshot they compete with the page's text."""
 
 
 LEAST_SIDE: Final = 256
-"""Pixels. Shorter sides have too few details to hide a watermark that survives anything."""
+"""The shortest side, in pixels, that can be watermarked. Smaller images have too little detail to hide a robust one."""
 
 MOST_STRETCHED: Final = 8
-"""Longer side over shorter side: beyond it, the pattern does not fit into the shorter one."""
+"""The largest aspect ratio that can be watermarked. Beyond it, the pattern does not fit into the shorter side."""
 
 STRENGTHS: Final = ((46.0, 0.0095), (42.0, 0.015))
-"""Least peak signal-to-noise ratio in dB, and greatest loss of structural similarity. The second ones are taken where the
-first would not outlast a copy. At 39 dB, smooth skin looks mottled."""
+"""The normal and the stronger distortion budget, each as (lowest PSNR in dB, greatest loss of SSIM).
+
+The stronger one is used if the normal one would not survive a JPEG copy. At 39 dB, smooth skin looks mottled.
+"""
 SMALL_STRENGTH: Final = (42.0, 0.022)
-"""The same for small pictures, which always need it."""
+"""The distortion budget (lowest PSNR in dB, greatest loss of SSIM) for small images, which need a stronger mark."""
 
 TRIAL_QUALITY: Final = 30
-"""Of the JPEG copy that shows whether a watermark is strong enough."""
+"""The quality of the test JPEG copy that shows whether a watermark is strong enough."""
 TRIAL_ERRORS: Final = 0.25
-"""Share of wrong signs there; the code corrects about 0.3."""
+"""The largest acceptable fraction of wrong signs in the test JPEG copy. The code corrects about 0.3."""
 
 FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
-"""Steps by which the watermark is weakened in flat regions, down to the last one that passes all `FLAT_TRIALS`. The first step removes
-only the extra strength next to lines and edges."""
+"""The reduced strengths to try in flat regions. The weakest that passes all `FLAT_TRIALS` is used.
+
+The first only removes the extra strength next to lines and edges.
+"""
 FLAT_TRIALS: Final = (
     _Trial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
     _Trial(quality=30),
     _Trial(quality=75, reduction=2),
 )
 FLAT_TRIAL_PIXELS: Final = 2**20
-"""Larger images are tried at this size, at which a JPEG copy harms the watermark more."""
+"""Larger images are scaled down to this many pixels for the trials, at which size JPEG harms the watermark more."""
 
 STRONGEST: Final = 30.0
-"""Detail beyond it hides no more."""
+"""Local contrast above this value does not hide a watermark any better."""
 SIMILARITY_FLOOR: Final = 58.5
-"""Constant of the structural similarity: (0.03 * 255)^2."""
+"""The constant C2 of the structural similarity (SSIM): (0.03 * 255)^2."""
 
 MARGIN: Final = 0.1
-"""Cut off each side in the second view of a picture: what hides a watermark there is told from the whole."""
+"""The fraction cropped off each side in a second view of the image, for which the watermark is also optimised."""
 LONGEST_PUSH: Final = 3.0
-"""By how many times the aimed size a wave is moved at most. Those that are further off are left to the code."""
+"""A carrier is moved by at most this many times the target amplitude. Error correction covers those further off."""
 
 Numbers = NDArray[np.float32]
 
 
 def embed(pixels: Pixels, code: bytes) -> Pixels:
-    """Return a picture with 8 bytes in it.
+    """Return the image with the 8-byte `code` embedded, after verifying that it can be read back.
 
     Raises:
-        MarkError: it is too small or too long, has a watermark, or its texture is so dense that none can be read.
+        MarkError: the image is too small or too elongated, already has a watermark, or is too densely
+            textured.
     """
     marked = _add(pixels, _choose_mark(grey_of(pixels), code))
     check_readable(grey_of(marked), code)
@@ -103,7 +108,7 @@ def embed(pixels: Pixels, code: bytes) -> Pixels:
 
 
 def embed_unchecked(image: Image.Image, code: bytes) -> Image.Image:
-    """Return the same pixels for an RGB image of Pillow's, for callers that read the watermark from the finished file."""
+    """Embed a watermark in a Pillow RGB image without verifying it. The caller reads it back from the final file."""
     return _with_change(image, _change(_choose_mark(image.convert("L"), code), image.size))
 
 
@@ -119,7 +124,7 @@ def _choose_mark(grey: Image.Image, code: bytes) -> Light:
 
 
 def check_readable(grey: Image.Image, code: bytes) -> None:
-    """Raise MarkError unless the watermark in the luma of an image says these 8 bytes."""
+    """Raise MarkError unless the watermark in a grey image decodes to `code`."""
     found = read_upright(level(working_copy(grey))[0])
     if found is None or found.code != code:
         raise MarkError(
@@ -129,7 +134,7 @@ def check_readable(grey: Image.Image, code: bytes) -> None:
 
 
 def check_size(width: int, height: int) -> None:
-    """Refuse pictures that are too small, or too long, for a watermark (MarkError)."""
+    """Raise MarkError if an image is too small or too elongated to carry a watermark."""
     if min(width, height) < LEAST_SIDE or max(width, height) > MOST_STRETCHED * min(width, height):
         raise MarkError(
             "the image cannot carry a watermark",
@@ -140,7 +145,7 @@ def check_size(width: int, height: int) -> None:
 
 
 def _weakened(grey: Image.Image, canvas: _Canvas, ratio: float, loss: float, mark: Light) -> Light:
-    """Return the mark that is weakest in flat regions and still outlasts the trials; `mark` if none does."""
+    """Return the pattern that is weakest in flat regions and still passes the JPEG trials, or `mark` if none does."""
     scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
     if scale < 1:
         size = (round(grey.width * scale), round(grey.height * scale))
@@ -157,9 +162,9 @@ def _weakened(grey: Image.Image, canvas: _Canvas, ratio: float, loss: float, mar
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Canvas:
-    """What a picture offers to a watermark, and what the watermark wants of it.
+    """An image analysed for embedding: its working copy, local contrast, existing carriers and target code word.
 
-    Carriers are rows of numbers: real and imaginary parts in turn.
+    Carriers are stored as rows of floats, with real and imaginary parts interleaved.
     """
 
     size: tuple[int, int]
@@ -167,13 +172,13 @@ class _Canvas:
     strength: Light
     tile: int
     views: Numbers
-    """The carriers of the whole picture, and without its margin."""
+    """The carriers that the unmarked image already has: one row for the whole image, one with its margin cropped."""
     signs: Numbers
-    """Those of the carriers of the code word to which the picture is nearest, of all that carry the 8 bytes."""
+    """The target signs of the carriers: those of the valid code word that is nearest to the unmarked image."""
 
     @classmethod
     def of(cls, grey: Image.Image, code: bytes) -> _Canvas:
-        """Look at a picture, and choose the code word; MarkError when it has a watermark."""
+        """Analyse an image and choose the code word. Raise MarkError if it already has a watermark."""
         light = working_copy(grey)
         detail, strength = level(light)
         earlier = read_upright(detail)
@@ -199,9 +204,10 @@ class _Canvas:
         )
 
     def mark(self, ratio: float, loss: float, flatness: Light | float = 0.0, share: float = 1.0) -> Light:
-        """Return what is added to the working copy: as strong as both limits allow, most of it where it is hidden.
+        """Return the pattern to add to the working copy, as strong as the PSNR `ratio` and the SSIM `loss` allow.
 
-        Where `flatness` is 1, it has a `share` of its least strength. The other regions do not get what that saves.
+        The pattern is strongest where texture hides it. Where `flatness` is 1, it has only `share` of its
+        minimum strength, and the budget saved there is not spent elsewhere.
         """
         veil = np.sqrt(np.minimum(self.strength, STRONGEST))
         seen = float(np.mean(veil**2)) / (255**2 / 10 ** (ratio / 10))
@@ -217,7 +223,7 @@ class _Canvas:
         return (veil * tiled[:height, :width]).astype(np.float32, copy=False)
 
     def errors(self, mark: Light) -> float:
-        """Return the share of signs that would be wrong in a JPEG copy of the marked picture."""
+        """Return the fraction of signs that would be wrong in a JPEG copy of the marked image."""
         picture = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
         if self.size[0] < picture.width:
             picture = picture.resize(self.size, Image.Resampling.BICUBIC)
@@ -225,12 +231,12 @@ class _Canvas:
         return self._wrong_signs(carriers)
 
     def may_outlast(self, mark: Light, trial: _Trial) -> bool:
-        """Tell whether a mark passes a trial in the working copy, before any JPEG harms it. For most images it does not."""
+        """Cheaply test a pattern against a trial's limits without JPEG compression. Most images already fail here."""
         carriers = _carriers(level(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)
 
     def outlasts(self, marked: Image.Image, trial: _Trial) -> bool:
-        """Tell whether the watermark in a grey image passes a trial."""
+        """Return whether the watermark in a grey image survives a trial's JPEG copy."""
         detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
         return self._passes(_carriers(detail, self.tile, trial.margin), trial)
 
@@ -253,7 +259,7 @@ class _Canvas:
 
 
 def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
-    """Return the carriers to a sample, without a margin at each side."""
+    """Return the carriers' amplitudes per pixel, ignoring the fraction `margin` on each side of the image."""
     height, width = detail.shape
     down, across = round(height * margin), round(width * margin)
     inner = np.zeros_like(detail)
@@ -264,9 +270,9 @@ def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
 
 
 def _pushes(standing: Numbers, *, power: float) -> Numbers:
-    """Return how far to move each carrier, so that they stand as high as that much power can bring them.
+    """Return how far to move each carrier so that all reach the highest common amplitude that `power` allows.
 
-    `standing`: where they are in each view, upwards being the wanted direction.
+    `standing` has each carrier's current amplitude in each view, positive in the wanted direction.
     """
     low, high = 0.0, math.sqrt(power) + float(np.abs(standing).max())
     for _ in range(20):
@@ -277,13 +283,13 @@ def _pushes(standing: Numbers, *, power: float) -> Numbers:
 
 
 def _change(mark: Light, size: tuple[int, int]) -> Image.Image:
-    """Return the mark at the size of an image, with 128 for no change."""
+    """Resize the watermark pattern to `size`, as a grey image in which 128 means no change."""
     around_grey = Image.fromarray((mark + 128.5).clip(0, 255).astype(np.uint8))
     return around_grey.resize(size, Image.Resampling.BICUBIC)
 
 
 def _add(pixels: Pixels, mark: Light) -> Pixels:
-    """Return a picture with the mark, which is resized to it, in its light; colours stay."""
+    """Add the watermark pattern equally to R, G and B, so that only the brightness changes."""
     change = _change(mark, (pixels.width, pixels.height))
     marked, top = io.BytesIO(), 0
     for strip in strips_of(pixels):

@@ -10,14 +10,14 @@ from .detail import Light
 
 FLAT_UP_TO: Final = 0.3
 TEXTURED_FROM: Final = 1.2
-"""Mean difference, in levels, between a sample and its neighbours. Rounding alone makes about 0.25."""
+"""Regions whose pixels differ from their neighbours by this many levels count as textured. Rounding alone gives 0.25."""
 
 REACH: Final = 3
-"""Samples by which a flat region is extended, so that it reaches the line or edge at which it ends."""
+"""Flat regions are dilated by this many pixels, so that they extend up to the line or edge that bounds them."""
 
 
 def flatness_of(light: Light) -> Light:
-    """Return 1 for each sample of a working copy that is in a flat region, and 0 in a texture."""
+    """Return a map of the working copy that is 1 in flat regions and falls to 0 in textured ones."""
     roughness = _mean_around(np.abs(light - _mean_around(light)))
     least = _around(roughness, REACH, np.minimum)
     flatness = ((TEXTURED_FROM - least) / (TEXTURED_FROM - FLAT_UP_TO)).clip(0, 1)
@@ -29,7 +29,7 @@ def _mean_around(values: Light) -> Light:
 
 
 def _around(values: Light, radius: int, combine: np.ufunc) -> Light:
-    """Combine the square of values around each one."""
+    """Reduce the square neighbourhood of each pixel with `combine`, for example to its sum or minimum."""
     height, width = values.shape
     padded = np.pad(values, radius, mode="edge")
     shifts = range(2 * radius + 1)

@@ -1,7 +1,7 @@
-"""Reads the watermark of a picture: without the original, without a key, and without trained weights.
+"""Reads facechain's watermark from an image, without the original, a key or a trained model.
 
-Owns the order in which a watermark is looked for, and what counts as one. Most copies were only coded or scaled anew, so
-that is tried first. The search comes after it, in the picture as a whole and then as a page with a picture on it.
+Most copies were only re-encoded or scaled, so the unshifted pattern is tried first. Then `search` looks for a
+cropped or rotated pattern, first in the whole image and then at twice the resolution, for an image on a page.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 Result = TypeVar("Result")
 
 READABLE_SIDE: Final = 96
-"""Pictures with a shorter side are not looked at."""
+"""No watermark is looked for in an image whose shorter side has fewer pixels than this."""
 
 LEAST_AGREEMENT: Final = 5.2
-"""Standard deviations by which the pilots must agree before a code word is looked for."""
+"""Decoding is attempted only if the pilot waves correlate by at least this many standard deviations."""
 
 TRIES: Final = 3
-"""Poses of each copy in which it is."""
+"""How many of the best poses (scale, rotation, stretch, flip) are decoded for each working copy."""
 
 COPY_SIDES: Final = (SIDE, 2 * SIDE)
 
@@ -42,21 +42,21 @@ NEIGHBOURS: Final = 41
 TINY: Final = 1e-9
 
 FALSE_CLAIM_BOUND: Final = (2 + TRIES * len(COPY_SIDES)) / 2 ** (8 * CHECK_BYTES)
-"""Highest chance that a picture without a watermark is said to have one: a check value fits by accident, 1 in 2,097,152."""
+"""An upper bound on the chance of finding a watermark in an unmarked image: 1 in 2,097,152 check values fit by luck."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
-    """A watermark that was read."""
+    """A watermark that was detected and decoded."""
 
     code: bytes
-    """The 8 bytes that it carries."""
+    """The watermark's 8-byte code."""
     errors: float
-    """Share of the signs that were wrong in the picture, 0 to about 0.35."""
+    """The fraction of signs that error correction had to fix, from 0 to about 0.35."""
 
 
 def read(pixels: Pixels) -> Found | None:
-    """Return the watermark of a picture; None when it has none, or too little is left of it."""
+    """Return an image's watermark, or None if it has none or too little of it remains."""
     if min(pixels.width, pixels.height) < READABLE_SIDE:
         return None
     grey = grey_of(pixels)
@@ -65,22 +65,22 @@ def read(pixels: Pixels) -> Found | None:
 
 
 def read_in_file(data: bytes, pixels: Pixels, reader: Callable[[Pixels], Result | None]) -> Result | None:
-    """Return what a reader finds in a file whose registered pixels are given.
+    """Run a watermark `reader` on a file's upright pixels, and then on its registered `pixels`.
 
-    A PNG or WebP is registered as it is stored and watermarked as it is displayed, which differ if it has an orientation.
-    Earlier releases watermarked it as it is stored.
+    The two differ for a PNG or WebP with an EXIF orientation, which is registered as stored but watermarked
+    as displayed. Earlier releases watermarked it as stored.
     """
     displayed = decode_if_turned(data)
     return (None if displayed is None else reader(displayed)) or reader(pixels)
 
 
 def read_whole(pixels: Pixels) -> Found | None:
-    """Return the watermark of a picture that was neither cut nor turned since it was set, much sooner."""
+    """Read the watermark of an image that was not cropped or rotated. This is much faster than `read`."""
     return read_upright(level(working_copy(grey_of(pixels)))[0])
 
 
 def read_upright(detail: Light) -> Found | None:
-    """Return the same from the detail of a working copy."""
+    """Read the watermark from the normalised detail of an image that was not cropped or rotated."""
     for tile in (TILE, SMALL_TILE):
         carriers = fold(detail, tile)
         found = decode(carriers[None]) if pilots_agree(carriers) >= LEAST_AGREEMENT else None
@@ -90,7 +90,7 @@ def read_upright(detail: Light) -> Found | None:
 
 
 def _placed_carriers(grey: Image, detail: Light) -> Iterator[Carriers]:
-    """Yield rows of data carriers, one for each pose with which the pilots agree, the likeliest copies first."""
+    """For each size of working copy, yield the data carriers of the poses at which the pilots correlate best."""
     for side in COPY_SIDES:
         spectrum = spectrum_of(detail if side == SIDE else level(working_copy(grey, side))[0])
         poses, agreement = likely_poses(spectrum)
@@ -100,14 +100,14 @@ def _placed_carriers(grey: Image, detail: Light) -> Iterator[Carriers]:
 
 
 def pilots_agree(carriers: Carriers) -> float:
-    """Return by how many standard deviations the pilots are in their places."""
+    """Return the correlation of the pilot carriers with their known phases, in standard deviations."""
     pilots = carriers[DATA:] / usual_sizes(carriers)[DATA:]
     deviation = math.sqrt(float((np.abs(pilots) ** 2).sum()) / 2 + TINY)
     return float((pilots * PILOTS.conj()).real.sum()) / deviation
 
 
 def decode(rows: Carriers) -> Found | None:
-    """Return what the first row of data carriers in their places says whose check value fits."""
+    """Decode rows of aligned data carriers, and return the first watermark whose check value matches."""
     every = np.stack([signs_of(carriers / usual_sizes(carriers)) for carriers in rows])
     for signs, word in zip(every, nearest_words(every), strict=True):
         code = code_of(word)
@@ -117,7 +117,7 @@ def decode(rows: Carriers) -> Found | None:
 
 
 def usual_sizes(carriers: Carriers) -> Light:
-    """Return how strong waves of about the same length are: pictures have more of the slow ones."""
+    """Return the mean amplitude of the carriers near each frequency, for whitening: images are stronger at low ones."""
     around = np.ones(NEIGHBOURS, np.float32)
     counts = np.convolve(np.ones(len(carriers), np.float32), around, "same")
     sizes = np.convolve(np.abs(carriers), around, "same") / counts + TINY

@@ -1,7 +1,8 @@
-"""The search for a watermark in a picture that was cut, turned, stretched, mirrored or put on a page.
+"""Searches for the watermark in an image that was cropped, rotated, stretched, mirrored or placed on a page.
 
-Owns the poses that are tried, and how well the pilots agree with each. Cutting changes the scale of the pattern and moves
-it. A move turns the phases of a spectrum and nothing else, so that all moves of a pose are tried at once.
+A "pose" is one combination of scale, angle, stretch and flip. Each pose is scored by how well the pilot waves
+correlate. Cropping rescales and shifts the pattern. A shift changes only the phases of the spectrum, so all
+shifts of a pose are tested at once.
 """
 
 from __future__ import annotations
@@ -18,41 +19,41 @@ from .detail import Light
 from .waves import DATA, PILOTS, TILE, WAVES, Carriers
 
 POINTS: Final = 1024
-"""Of a spectrum, each way. They are more than a working copy has, so that waves between its own are seen."""
+"""The FFT size in each direction. It exceeds the working copy's size, so that in-between frequencies are resolved."""
 
 HIGHEST: Final = 0.37
-"""Highest frequency that a spectrum keeps, in waves to a sample: the fastest wave at the largest scale needs 0.34."""
+"""The highest frequency kept in a spectrum, in cycles per pixel. The fastest wave at the largest scale needs 0.34."""
 TOP: Final = int(HIGHEST * POINTS)
-"""The same in points."""
+"""The highest frequency kept in a spectrum, as an FFT bin."""
 
 SCALES: Final = (0.45, 1.46, 0.012)
-"""Least, greatest, and the step between them. A wave is faster in the picture than it was set by this factor."""
+"""The range of scales to search, as (lowest, highest, logarithmic step). A scale multiplies the waves' frequencies."""
 TURN_DEGREES: Final = (-5.6, 5.61, 0.7)
 STRETCHES: Final = (-0.12, 0.121, 0.015)
 
 MOVES: Final = 24
-"""Steps of a move across a tile: a bit more than two to a wave of the fastest pilot."""
+"""The shifts tested across a tile, in each direction: slightly more than two per period of the fastest pilot."""
 FINE_MOVES: Final = 256
 
 NEIGHBOURS: Final = 25
-"""Points of a spectrum, each way, that say what is usual around them."""
+"""The side, in FFT bins, of the neighbourhood whose mean amplitude is used to whiten the spectrum."""
 WHITENING: Final = 0.8
 
 BEST_POSES: Final = 10
 REFINEMENTS: Final = (0.004, 0.002, 0.001)
 
 Poses = NDArray[np.float32]
-"""Rows of scale, angle, stretch, and 1 or, mirrored, -1."""
+"""An array with one row per pose: scale, angle, stretch, and flip (1, or -1 if mirrored)."""
 Waves = NDArray[np.intp]
 Places = NDArray[np.int32]
-"""Of waves in a spectrum whose rows stand one behind the other."""
+"""An array of indices into a flattened spectrum."""
 
 PILOT_WAVES: Final = WAVES[DATA:]
 
 
 @cache
 def _all_poses() -> Poses:
-    """Return turned poses, and stretched ones that are not turned."""
+    """Return the grid of poses to search. Each is either rotated or stretched, but not both."""
     scales = np.exp(np.arange(math.log(SCALES[0]), math.log(SCALES[1]), SCALES[2]))
     turned = product(scales, np.deg2rad(np.arange(*TURN_DEGREES)), [0.0], [1.0, -1.0])
     stretched = product(scales, [0.0], np.arange(*STRETCHES), [1.0, -1.0])
@@ -60,9 +61,9 @@ def _all_poses() -> Poses:
 
 
 def spectrum_of(detail: Light) -> Carriers:
-    """Return how strong and in which phase all waves are, seen from the middle of a picture, and levelled.
+    """Return the whitened 2D spectrum of an image's detail, with phases relative to the image's centre.
 
-    Rows are waves down and columns waves across, both from -`TOP` on.
+    Rows are vertical frequencies and columns horizontal ones, both from -`TOP` to `TOP`.
     """
     height, width = detail.shape
     across = np.fft.rfft(detail, POINTS, axis=1)[:, : TOP + 1]
@@ -72,12 +73,12 @@ def spectrum_of(detail: Light) -> Carriers:
     half *= np.exp(turn * (height // 2) * np.arange(-TOP, TOP + 1)).astype(np.complex64)[:, None]
     half *= np.exp(turn * (width // 2) * np.arange(TOP + 1)).astype(np.complex64)
     half /= (_usual(np.abs(half)) + 1e-6) ** WHITENING
-    opposite = half[::-1, :0:-1].conj()  # as of all spectra of real numbers
+    opposite = half[::-1, :0:-1].conj()  # the spectrum of real data is conjugate symmetric
     return np.concatenate([opposite, half], axis=1)
 
 
 def _usual(sizes: Light) -> Light:
-    """Return the mean of each point's neighbours."""
+    """Smooth an array with a box filter of `NEIGHBOURS` points a side."""
     for _ in range(2):  # down, then across
         around = np.pad(sizes, [(NEIGHBOURS // 2 + 1, NEIGHBOURS // 2), (0, 0)], mode="reflect")
         sums = around.cumsum(axis=0, dtype=np.float32)
@@ -86,7 +87,7 @@ def _usual(sizes: Light) -> Light:
 
 
 def places_of(poses: Poses, waves: Waves) -> Places:
-    """Return where in a spectrum each pose puts each of the waves."""
+    """Return the index in the flattened spectrum of each wave under each pose."""
     scale, angle, stretch, flip = poses.T
     along, beside = scale * np.cos(angle), scale * np.sin(angle)
     longer = np.exp(stretch / 2)
@@ -104,7 +105,7 @@ def _all_places() -> Places:
 
 @cache
 def _moving() -> tuple[Light, Light]:
-    """Return cosine and sine of how far each move turns the phase of each pilot, for one of each two opposite moves."""
+    """Return the cosine and sine of the phase that each shift adds to each pilot, for one of each opposite pair."""
     down, across = np.mgrid[:MOVES, :MOVES].reshape(2, -1)
     is_first = down * MOVES + across <= -down % MOVES * MOVES + -across % MOVES
     turns = PILOT_WAVES @ np.stack([down, across])[:, is_first] * (2 * np.pi / MOVES)
@@ -112,7 +113,7 @@ def _moving() -> tuple[Light, Light]:
 
 
 def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
-    """Return what a spectrum has at rows of places. Single strong waves are held down."""
+    """Return the spectrum's values at rows of indices, with amplitudes capped at twice each row's mean."""
     found = spectrum.ravel().take(places)
     sizes = np.abs(found) + 1e-9
     found *= np.minimum(1, 2 * sizes.mean(axis=1, keepdims=True) / sizes)
@@ -120,10 +121,10 @@ def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
 
 
 def agreement(spectrum: Carriers, places: Places) -> Light:
-    """Return how well the pilots at rows of places agree at the best move of each row, in standard deviations."""
+    """Return each pose's pilot correlation at its best shift, in standard deviations."""
     pilots = carriers_at(spectrum, places) * PILOTS.conj()
     cosines, sines = _moving()
-    sums = np.abs(pilots.imag @ sines)  # opposite moves differ in the sign of this part alone
+    sums = np.abs(pilots.imag @ sines)  # opposite shifts differ only in the sign of this term
     sums += pilots.real @ cosines
     parts = pilots.view(np.float32)
     deviation = np.sqrt(np.einsum("ij,ij->i", parts, parts) / 2 + 1e-9)
@@ -132,7 +133,7 @@ def agreement(spectrum: Carriers, places: Places) -> Light:
 
 
 def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
-    """Return different poses, best first, and how well the pilots agree with them."""
+    """Return the best distinct poses after refinement, best first, and their pilot correlations."""
     poses = _all_poses()[agreement(spectrum, _all_places()).argsort()[::-1][:BEST_POSES]]
     for step in REFINEMENTS:
         shifts = np.array([*product((-step, 0, step), repeat=3)], np.float32)
@@ -151,7 +152,7 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
 
 
 def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
-    """Return rows of the waves that carry the code word: what each pose has at its best move."""
+    """Return the data carriers for each pose, with their phases corrected for that pose's best shift."""
     places = places_of(poses, WAVES)
     pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()
     grid = np.zeros((len(poses), FINE_MOVES, FINE_MOVES), np.complex64)

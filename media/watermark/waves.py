@@ -1,10 +1,10 @@
-"""The waves that a watermark is made of: which there are, and what each of them carries.
+"""Defines the watermark's pattern: a sum of plane waves, and the signs that each wave carries.
 
-Owns the pattern. It is a sum of plane waves that all fit into a square tile, so that it repeats itself and each part of
-a picture that is as large as a tile has all of it. The phase of a wave carries two signs of the code word. The slowest
-waves are the pilots: their phases are known, and tell how a picture was scaled, turned and shifted.
+All waves are periodic in a square tile, so any tile-sized part of an image contains the whole pattern. A
+wave's complex amplitude is called its "carrier", and its phase encodes two signs of the code word. The
+slowest waves are pilots: their phases are known, and reveal how the image was scaled, rotated and shifted.
 
-Everybody knows the pattern, so everybody can read a watermark, and can set one
+The pattern is public, so anyone can read a watermark, and anyone can embed one
 (docs/adr/0021-a-watermark-that-everybody-can-read.md).
 """
 
@@ -19,26 +19,26 @@ from numpy.typing import NDArray
 from .code_word import CODED, Signs
 
 TILE: Final = 80
-"""Side of the tile in the working copy of a picture (see `detail`): it fits four times into a square one."""
+"""The side of the repeating tile, in pixels of the working copy (see `detail`). Four fit across a square copy."""
 
 SMALL_TILE: Final = 96
-"""The same for small pictures, whose finest details do not survive much: their waves are longer."""
+"""The tile side for small images. Their finest detail is easily lost, so they get longer waves."""
 
 SMALL_SIDE: Final = 400
-"""Pictures with fewer pixels than a square of this side get the longer waves."""
+"""Images with fewer pixels than a square of this side use `SMALL_TILE`."""
 
 SLOWEST: Final = 6
 FASTEST: Final = 18.3
-"""Waves to a tile."""
+"""The upper bound on the waves' frequencies, in cycles per tile."""
 
 DATA: Final = CODED // 2
-"""Waves that carry the code word; the others are the pilots."""
+"""The number of waves that carry the code word. The remaining waves are pilots."""
 
 Carriers = NDArray[np.complex64]
 
 
 def _all_waves() -> NDArray[np.intp]:
-    """Return the waves (down, across) to a tile, one of each pair of opposite ones, fastest first."""
+    """Return each wave's (vertical, horizontal) cycles per tile, fastest first, with one of each opposite pair."""
     down, across = (axis.ravel() for axis in np.mgrid[-19:20, 0:20])
     squared = down**2 + across**2
     chosen = (squared >= SLOWEST**2) & (squared < FASTEST**2) & ((across > 0) | (down > 0))
@@ -47,7 +47,7 @@ def _all_waves() -> NDArray[np.intp]:
 
 
 def _numbers(name: str, count: int) -> NDArray[np.uint32]:
-    """Return numbers without a pattern that are the same everywhere and always."""
+    """Return `count` pseudo-random numbers that depend only on `name`, and are the same on every machine."""
     stream = hashlib.shake_256(f"facechain/watermark/v1/{name}".encode()).digest(4 * count)
     return np.frombuffer(stream, ">u4").astype(np.uint32)
 
@@ -58,17 +58,17 @@ PILOTS: Final = np.exp(0.25j * np.pi * (1 + 2 * (_numbers("pilots", len(WAVES) -
 )
 _PLACES: Final = np.argsort(_numbers("places", CODED), kind="stable")
 _FLIPS: Final = np.where(_numbers("flips", CODED) >> 31, 1, -1).astype(np.float32)
-"""Without them, runs of equal bits add up to visible dots."""
+"""Pseudo-random sign flips for the code word. Without them, runs of equal bits would add up to visible dots."""
 
 
 def carriers_of(signs: Signs) -> Carriers:
-    """Return what each wave is to be, of size 1, for a code word."""
+    """Map a code word to the unit complex amplitude of each wave, followed by the pilots."""
     pairs = (signs * _FLIPS)[_PLACES].reshape(DATA, 2) / np.float32(np.sqrt(2))
     return np.concatenate([pairs[:, 0] + 1j * pairs[:, 1], PILOTS]).astype(np.complex64)
 
 
 def signs_of(carriers: Carriers) -> Signs:
-    """Return the numbers whose signs are the code word, from rows of at least the first `DATA` carriers."""
+    """Invert `carriers_of`: return the code word's soft values from rows that start with the `DATA` data carriers."""
     data = carriers[..., :DATA]
     signs = np.empty((*data.shape[:-1], CODED), np.float32)
     signs[..., _PLACES] = np.stack([data.real, data.imag], axis=-1).reshape(signs.shape)

@@ -1,6 +1,6 @@
-"""What an image file says about its own origin, and how much of that could be checked.
+"""Reads what an image file's metadata claims about its origin, and records how much of that could be verified.
 
-`reader.read_facts` collects these values; the verdict weighs them.
+`reader.read_facts` is the entry point. `media.verdict` weighs the result against the other signals.
 """
 
 from .values import (

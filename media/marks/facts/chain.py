@@ -1,9 +1,10 @@
-"""The chain of manifests behind an image, and the origin that it states.
+"""Follows an image's chain of C2PA manifests, and derives its origin: generated, composite, camera or other.
 
-Owns where a manifest may name a source type, and what the type of an ingredient means for the image. Manifests are handed in
-as C2PA's library describes them, whether or not it was the one that read them.
-
-Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; IPTC's Digital Source Type vocabulary.
+The module knows where a manifest can state a Digital Source Type, and what an ingredient's type implies for
+the image. Manifests are passed in as the JSON that the C2PA library produces, even if `unchecked` parsed them
+instead.
+Sources: C2PA technical specification 2.2, sections "Actions" and "Ingredient"; IPTC's Digital Source Type
+vocabulary.
 """
 
 from __future__ import annotations
@@ -20,12 +21,12 @@ from .values import ACTIVE, PARENT, Origin, Step
 
 STEPS_MAX: Final = 1000
 ACTIONS_MAX: Final = 2000
-"""Actions and templates of one manifest."""
+"""Most actions and action templates accepted in one manifest."""
 NAME_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 50
 
 METADATA: Final = ("c2pa.metadata", "cawg.metadata", "stds.exif", "stds.iptc", "stds.metadata")
-"""Assertions that may hold IPTC's field, or the make of a camera."""
+"""Labels of the assertions that may hold IPTC's Digital Source Type or a camera's make."""
 
 ORIGINS: Final[Mapping[str, Origin]] = {
     "trainedAlgorithmicMedia": Origin.GENERATED,
@@ -38,16 +39,16 @@ ORIGINS: Final[Mapping[str, Origin]] = {
     "negativeFilm": Origin.CAMERA,
     "positiveFilm": Origin.CAMERA,
 }
-"""Any other source type is `Origin.OTHER`."""
+"""The origin that each IPTC Digital Source Type implies. Any other type is `Origin.OTHER`."""
 
 _SYNTHETIC: Final = (Origin.GENERATED, Origin.COMPOSITE)
 
 ReadManifest = Callable[[str], tuple[Mapping[str, Any], Step] | None]
-"""Returns the description of the manifest with a label, and a step with its signer and checks; None without one."""
+"""A function from a manifest's label to (its JSON, a `Step` with its signer and check results), or None if absent."""
 
 
 class Stated(NamedTuple):
-    """An origin, the index of the step that names it, and the source types by which it does."""
+    """An image's origin, with the index of the step that states it and the source types that imply it."""
 
     origin: Origin = Origin.UNSTATED
     step: int | None = None
@@ -55,9 +56,10 @@ class Stated(NamedTuple):
 
 
 def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
-    """Return the steps that lead to the manifest `active`, each manifest once; DecodeError beyond `STEPS_MAX`.
+    """Return a step for the `active` manifest and for each ingredient behind it, visiting each manifest once.
 
     Parents are followed first, so a manifest that is both an ancestor and a component counts as an ancestor.
+    Raises DecodeError beyond `STEPS_MAX` steps.
     """
     steps: list[Step] = []
     seen: set[str] = set()
@@ -87,10 +89,10 @@ def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
 
 
 def find_origin(steps: Sequence[Step], index: int = 0) -> Stated:
-    """Return the origin of the image that a step describes.
+    """Return the origin of the image that `steps[index]` describes, taking its ingredients into account.
 
-    No later step undoes a generated one. Of several steps that say so, the newest is named: fewest signers lie between it and
-    the file.
+    A later edit never undoes "generated". If several steps state the origin, the newest is reported, because
+    the fewest signers lie between it and the file.
     """
     own = {kind: _stated(steps, index, kind) for kind in Origin}
     earlier = [
@@ -111,13 +113,13 @@ def find_origin(steps: Sequence[Step], index: int = 0) -> Stated:
         *parents,
         own[Origin.OTHER],
     )
-    # Early cameras name no source type. They sign their EXIF, in a manifest that has no ingredient.
+    # Early cameras state no source type. They sign their EXIF, in a manifest that has no ingredient.
     unstated = Stated(Origin.CAMERA, index) if steps[index].camera else Stated()
     return next((stated for stated in ranked if stated.step is not None), unstated)
 
 
 def shorten(name: object) -> str | None:
-    """Return a name from a file at a length that can be shown; None for anything but text."""
+    """Cut an untrusted name to `NAME_CHARACTERS_MAX` for display. Return None unless it is a non-empty string."""
     return name[:NAME_CHARACTERS_MAX] if isinstance(name, str) and name else None
 
 
@@ -161,7 +163,7 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
 
 
 def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) -> str | None:
-    """Return the first model that is disclosed, with the version of a software agent of the same name."""
+    """Return the first model named in an AI disclosure, with the version of the software agent of that name."""
     disclosures = (
         item.get("data")
         for item in maps_in(manifest, "assertions")
@@ -180,7 +182,7 @@ def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) ->
 def _action_sources(
     actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
-    """Yield each action's source types. A template fills in for actions of its name that have none; `*` for all."""
+    """Yield each action's source types, falling back on the template for that action and then on the `*` template."""
     defaults = {str(item.get("action")): found[:1] for item in templates if (found := _source_types(item))}
     for action in actions:
         own = _source_types(action) + _source_types(action.get("parameters"))
@@ -199,7 +201,7 @@ def _source_types(content: object) -> list[str]:
 
 
 def _terms(addresses: Iterable[str]) -> tuple[str, ...]:
-    """Return short names; those that decide an origin come first, so that no number of others displaces them."""
+    """Return the short names of source types. Those in `ORIGINS` come first, so that truncation cannot drop them."""
     return tuple(sorted(_names(map(term_of, addresses)), key=lambda term: term not in ORIGINS)[:NAMES_MAX])
 
 

@@ -1,4 +1,4 @@
-"""What the metadata of an image file gives away that its owner may not want to publish."""
+"""Finds metadata that the owner of an image may not want to publish: prompts, workflows and GPS positions."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ POSITIONS: Final = "GPS positions"
 
 _GPS_DIRECTORY: Final = 0x8825
 _GPS_LATITUDE: Final = 2
-"""EXIF 2.32, section 4.6.6."""
+"""The EXIF tag GPSLatitude (EXIF 2.32, section 4.6.6)."""
 
 
 def find_disclosures(data: bytes) -> tuple[str, ...]:
-    """Return `PROMPTS` and `POSITIONS`, as far as the file's text chunks, EXIF or XMP hold them."""
+    """Return which of `PROMPTS` and `POSITIONS` the file's text chunks, EXIF or XMP contain."""
     blocks = list(find_blocks(data))
     if not blocks:
         return ()

@@ -1,11 +1,11 @@
-"""The unsigned metadata that image generators leave in their files.
+"""Recognises the unsigned metadata that image generators such as ComfyUI leave in their files.
 
-Owns the one table of those fields. A field counts only in the form that its tool writes, so that a photograph's caption is
-no label. No text of a field leaves this module, since most hold a prompt.
-
-Sources: `modules/images.py` and `processing.py` of AUTOMATIC1111's web UI; `nodes.py` and `nodes_images.py` of ComfyUI;
-`image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; NovelAI's `novelai-image-metadata`; GB 45438-2025, annex E.
-Grok's fields are not documented, and are taken from its files.
+A field counts only in the exact form that its tool writes, so that a photograph's caption is not mistaken for
+a label. The text of a field is never returned, since most contain a prompt.
+Sources: `modules/images.py` and `processing.py` of AUTOMATIC1111's web UI; `nodes.py` and `nodes_images.py`
+of ComfyUI; `image_files_disk.py` of InvokeAI; `meta_parser.py` of Fooocus; NovelAI's
+`novelai-image-metadata`; GB 45438-2025, annex E. Grok's fields are not documented, and are taken from its
+files.
 """
 
 from __future__ import annotations
@@ -40,16 +40,16 @@ _SAMPLER: Final = r", Sampler: (?:Euler|DPM|DDIM|DDPM|LMS|PLMS|Heun|UniPC|LCM|Re
 _UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _GROK_SIGNATURE: Final = re.compile(r"Signature: [A-Za-z0-9+/]{64,}={0,2}")
 _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
-"""1: generated, 2: possibly generated, 3: suspected."""
+"""Matches the Label field of China's GB 45438: 1 is generated, 2 possibly generated, 3 suspected."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Field:
     tool: str
     keys: tuple[str, ...]
-    """PNG keywords, EXIF tags or XMP properties, in lower case."""
+    """The PNG keywords, EXIF tags or XMP properties in which the tool writes this field, in lower case."""
     patterns: tuple[str, ...]
-    """The text has all of them."""
+    """Regular expressions that the field's text must all match."""
     has_prompt: bool = True
 
     def matches(self, key: str, text: str) -> bool:
@@ -74,16 +74,16 @@ _FIELDS: Final = (
     _Field(AIGC, ("aigc",), (_AIGC_LABEL,), has_prompt=False),
     _Field(AIGC, _COMMENTS, (r'"(?:AIGC|ContentProducer)\\?"\s*:', _AIGC_LABEL), has_prompt=False),
 )
-"""The first row that matches names the tool: Fooocus can write in the style of AUTOMATIC1111."""
+"""The metadata fields of each generator. The first match wins, because Fooocus can imitate AUTOMATIC1111."""
 
 _PROMPT_KEYS: Final = frozenset({"parameters", "prompt", "workflow", "postprocessing", "extras"})
-"""PNG keywords that hold a prompt or settings even in a form that names no tool."""
+"""PNG keywords that are assumed to hold a prompt or settings even if their text identifies no generator."""
 
 _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescription", "usercomment"})
 
 
 def read_labels(data: bytes) -> tuple[Label, ...]:
-    """Return one label for each tool that left its metadata in an image file."""
+    """Return one label for each generator that left its metadata in an image file."""
     found: dict[str, Label] = {}
     exif = list(islice(exif_texts(data), EXIF_FIELDS_MAX))
     for place, key, text in (*_fields(data), *(("EXIF", *item) for item in exif)):
@@ -95,14 +95,15 @@ def read_labels(data: bytes) -> tuple[Label, ...]:
 
 
 def tool_of(key: str, text: str) -> str | None:
-    """Return the tool that writes this text under a PNG keyword, an EXIF tag's name or an XMP property."""
+    """Return the generator that writes `text` under `key` (a PNG keyword, EXIF tag name or XMP property), or None."""
     return next((field.tool for field in _FIELDS if field.matches(key, text)), None)
 
 
 def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
-    """Tell whether a field holds a prompt or workflow.
+    """Return whether a metadata field holds a prompt or workflow.
 
-    `tools` are those of the file's labels: NovelAI keeps its prompt in fields that other files use for captions.
+    `tools` are the generators detected in the file. They matter because NovelAI stores its prompt in fields
+    that other files use for captions.
     """
     if any(field.matches(key, text) and field.has_prompt for field in _FIELDS):
         return True
@@ -111,7 +112,7 @@ def holds_prompt(key: str, text: str, tools: Collection[str] = ()) -> bool:
 
 
 def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
-    """Tell whether a field holds a prompt or workflow, also one that was copied from another field."""
+    """Like `holds_prompt`, but also recognise a prompt that a converter copied into another field."""
     name, _, value = text.partition(":")  # ComfyUI's form in EXIF
     return (
         holds_prompt(key, text, tools)
@@ -121,14 +122,14 @@ def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
 
 
 def _is_of_grok(exif: Mapping[str, str]) -> bool:
-    """Grok writes a signature that only xAI can check, and a UUID as the artist. Neither says anything alone."""
+    """Recognise Grok's EXIF by its two fields together: a signature that only xAI can verify, and a UUID as artist."""
     return bool(
         _GROK_SIGNATURE.match(exif.get("ImageDescription", "")) and _UUID.fullmatch(exif.get("Artist", ""))
     )
 
 
 def _fields(data: bytes) -> Iterator[tuple[str, str, str]]:
-    """Yield place, key and text of each field outside EXIF that may be a label."""
+    """Yield (location, key, text) for each text or XMP field that may identify a generator."""
     text_place = "JPEG comment" if format_of(data) is JPEG else "PNG text"
     for block in find_blocks(data):
         if block.kind is Kind.TEXT:

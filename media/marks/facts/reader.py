@@ -1,7 +1,7 @@
-"""The one function that reads what an image file says about its origin.
+"""Reads everything that an image file's metadata claims about its origin.
 
-It decodes no pixel and fetches nothing that the file names. Without the extra `c2pa` manifests are read all the same, and
-their signatures stay unchecked.
+No pixels are decoded, and no URL in the file is fetched. Without the extra `c2pa`, manifests are still
+parsed, but their signatures are not verified.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ ADDRESS_CHARACTERS_MAX: Final = 2000
 
 
 def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
-    """Return what the manifests and unsigned labels of a file say; bytes that are no image say nothing."""
+    """Read a file's C2PA manifests, XMP source type and generator labels. A non-image gives empty facts."""
     source = read_source(data)
     return FileFacts(
         manifest=read_manifest_facts(data, trust=trust),
@@ -37,7 +37,7 @@ def read_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> FileFacts:
 
 
 def read_manifest_facts(data: bytes, *, trust: TrustLists = NO_TRUST) -> ManifestFacts:
-    """Return the part of `read_facts` that is about C2PA manifests."""
+    """Read a file's C2PA manifests, and verify them if the C2PA library is installed."""
     try:
         store = next(embedded_stores(data), None)
         if store is None:
@@ -61,7 +61,7 @@ def _unchecked(manifests: Mapping[str, bytes]) -> ManifestFacts:
 
 
 def _without_store(data: bytes) -> ManifestFacts:
-    """Look for the address of a manifest, which C2PA puts into the XMP property `dcterms:provenance`."""
+    """Look for the URL of a remote manifest, which C2PA stores in the XMP property `dcterms:provenance`."""
     for packet in find_packets(data):
         for address in read_property(packet, "provenance"):
             if address.lower().startswith(("http://", "https://")):

@@ -1,4 +1,4 @@
-"""The certificate authorities that a reader of manifests trusts: one list for signers, one for time stamps."""
+"""Loads the certificate authorities that are trusted when C2PA manifests are verified."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ LIST_BYTES_MAX: Final = 2**22
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrustLists:
-    """Certificates of authorities, in PEM."""
+    """The trusted certificate authorities for C2PA manifests, as two PEM lists."""
 
     signers: bytes = b""
-    """They vouch for signers, and for time stamps too."""
+    """Authorities trusted both for manifest signers and for time stamps."""
     time_stamps: bytes = b""
-    """They vouch for time stamps only."""
+    """Authorities trusted for time stamps only."""
 
 
 NO_TRUST: Final = TrustLists()
 
 
 def load_trust_lists(signers: Path | None, time_stamps: Path | None) -> TrustLists:
-    """Read the two lists from PEM files.
+    """Read the trust lists for signers and for time stamps from PEM files. None gives an empty list.
 
     Raises:
         CertificateError: a file cannot be read, is too large or holds no certificate.

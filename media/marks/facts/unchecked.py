@@ -1,4 +1,4 @@
-"""A manifest's content and certificates, read without C2PA's library and without checking a signature."""
+"""Parses a manifest's content and certificates without the C2PA library, and without verifying its signature."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _X5CHAIN: Final = (33, "x5chain")
 
 
 def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
-    """Describe a manifest as C2PA's library does, and name who claims to have signed it; DecodeError."""
+    """Return a manifest as the C2PA library's JSON, and a step with its unverified signer. May raise DecodeError."""
     said = list(read_assertions(manifest, (ACTIONS, DISCLOSURE, INGREDIENT, *METADATA)))
     claim = read_cbor(_part(manifest, "c2pa.claim") or b"\xa0")
     claim = claim if isinstance(claim, dict) else {}
@@ -47,7 +47,7 @@ def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
 
 
 def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
-    """Return the certificates in a manifest's signature, the signer's first; none when they cannot be read."""
+    """Return the certificates in a manifest's signature, the signer's first; empty if they cannot be parsed."""
     try:
         protected, unprotected, *_ = read_cose(_part(manifest, "c2pa.signature"))
         headers = {**unprotected, **(read_cose(protected) if protected else {})}
@@ -59,7 +59,7 @@ def read_signer_chain(manifest: bytes) -> tuple[x509.Certificate, ...]:
 
 
 def _part(manifest: bytes, label: str) -> bytes:
-    """Return the CBOR of a manifest's claim or signature, empty without it."""
+    """Return the CBOR of a manifest's claim or signature box, or empty bytes if it is missing."""
     parts = (content for name, content in jumbf.superboxes(manifest) if name.startswith(label))
     encoded = jumbf.first_box(next(parts, b""), b"cbor") or b""
     if len(encoded) > SAID_BYTES_MAX:
@@ -68,7 +68,7 @@ def _part(manifest: bytes, label: str) -> bytes:
 
 
 def _manifest_of(ingredient: dict[str, Any]) -> str | None:
-    """Return the label in an ingredient's link, `self#jumbf=/c2pa/LABEL`; version 3 renamed the field."""
+    """Return the manifest label in an ingredient's link `self#jumbf=/c2pa/LABEL`. Version 3 renamed the field."""
     link = ingredient.get("activeManifest") or ingredient.get("c2pa_manifest")
     url = link.get("url") if isinstance(link, dict) else None
     return url.partition("c2pa/")[2].partition("/")[0] if isinstance(url, str) else None
@@ -77,6 +77,6 @@ def _manifest_of(ingredient: dict[str, Any]) -> str | None:
 def _subject(chain: tuple[x509.Certificate, ...], name: x509.ObjectIdentifier) -> str | None:
     try:
         found = chain[0].subject.get_attributes_for_oid(name) if chain else []
-    except (ValueError, TypeError, KeyError):  # the name is parsed only now
+    except (ValueError, TypeError, KeyError):  # the subject is parsed lazily, so it can fail here
         return None
     return shorten(found[0].value) if found else None

@@ -1,8 +1,8 @@
-"""Manifests checked by C2PA's library, with its status codes sorted into separate answers.
+"""Verifies manifests with the C2PA library, and reports the image, signature, certificate and time stamp separately.
 
-The library has one verdict for a changed image and an expired certificate. It also trusts a signer under any root that it is
-given, and accepts a time-stamping certificate as a signer's. This module keeps those apart.
-
+The library gives the same verdict for a changed image and an expired certificate. It also trusts a signer
+under any root that it is given, and accepts a time-stamping certificate as a signer's. This module
+distinguishes those cases.
 Source: C2PA technical specification 2.2, section "Validation".
 """
 
@@ -37,7 +37,7 @@ _CHANGED: Final = frozenset(
         "ingredient.claimSignature.mismatch",
     }
 )
-"""Failures that show a change to a manifest after it was signed."""
+"""The C2PA failure codes which show that a manifest was changed after it was signed."""
 
 _CERTIFICATES: Final = {
     "signingCredential.ocsp.revoked": Certificate.REVOKED,
@@ -53,15 +53,15 @@ _TIME_STAMPS: Final = {
     "timeStamp.trusted": TimeStamp.TRUSTED,
     "timeStamp.validated": TimeStamp.UNTRUSTED,
 }
-"""In both tables the first code that was reported counts."""
+"""The time stamp state for each C2PA status code. As in `_CERTIFICATES`, the first row whose code was reported wins."""
 
 
 def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: TrustLists) -> ManifestFacts:
-    """Check a file whose `store` was split into `manifests`.
+    """Verify a file's manifests. `store` is its manifest store, and `manifests` the result of `split_store`.
 
     Raises:
-        MarkError: the library cannot read it.
-        DecodeError: its chain is beyond a limit.
+        MarkError: the C2PA library cannot read the file.
+        DecodeError: the chain of manifests exceeds a limit.
     """
     with open_context(roots=trust.signers + trust.time_stamps) as context:
         whole = read_store(data, context)
@@ -90,10 +90,10 @@ class _Reader:
     context: Any
 
     def read(self, label: str) -> tuple[Mapping[str, Any], Step] | None:
-        """Return a manifest with its checks.
+        """Return a manifest's JSON and a step with its verification results, or None for an unknown label.
 
-        Of an earlier manifest the library reports only what differs from the results that a later signer recorded, and that
-        signer may lie. So each is checked again, in a store of its own.
+        For an earlier manifest, the library reports only what differs from the results that a later signer
+        recorded, and that signer may lie. So each manifest is verified again, in a store of its own.
         """
         if label == self.whole.content["active_manifest"]:
             return self.whole.active, self._step(label, self.whole, set(self.whole.problems))
@@ -120,7 +120,7 @@ class _Reader:
         is_valid = "claimSignature.validated" in codes and failures.isdisjoint(_CHANGED)
         stamp = next((state for code, state in _TIME_STAMPS.items() if code in codes), TimeStamp.NONE)
         if stamp is TimeStamp.TRUSTED and checked.active.get("claim_version") == 1:
-            stamp = TimeStamp.UNCHECKED  # the library calls every authority of such a manifest trusted
+            stamp = TimeStamp.UNCHECKED  # the library trusts any time stamp authority in a version 1 claim
         return Step(
             id=shorten(label),
             signer=shorten(signature.get("common_name")),
@@ -141,7 +141,7 @@ def _statuses(checked: Store, kind: str) -> list[dict[str, Any]]:
 
 
 def _codes(checked: Store) -> set[str]:
-    """Return every code that was reported for the newest manifest itself."""
+    """Return all C2PA status codes reported for the active manifest, excluding its ingredients."""
     return {
         item["code"] for kind in ("success", "informational", "failure") for item in _statuses(checked, kind)
     }
@@ -152,14 +152,14 @@ def _is_unchanged(data: bytes, whole: Store, manifests: Mapping[str, bytes]) -> 
         found[1] for code in (*_codes(whole), *whole.problems) if (found := _HARD_BINDING.fullmatch(code))
     }
     if outcomes & {"mismatch", "unknownBox"}:
-        # The library also reports a mismatch when the hash is right but leaves out more than the manifest, as that of
-        # Truepic's camera leaves out the EXIF. That shows no change, and proves none absent.
+        # The library also reports a mismatch if the hash is correct but excludes more than the manifest, as
+        # Truepic's camera excludes the EXIF. Then it is unknown whether the file was changed.
         return None if _has_signed_hash(data, manifests.get(whole.content["active_manifest"], b"")) else False
     return True if "match" in outcomes else None
 
 
 def _has_signed_hash(data: bytes, manifest: bytes) -> bool:
-    """Tell whether a file has the SHA-256 that a manifest states for all but one range of its bytes."""
+    """Return whether a file matches the SHA-256 in its manifest, for a hash that excludes exactly one byte range."""
     match [item for _, item in read_assertions(manifest, ("c2pa.hash.data",))]:
         case [{"exclusions": [{"start": int(start), "length": int(length)}], "hash": bytes(signed)}]:
             digest = hashlib.sha256(memoryview(data)[:start])

@@ -1,4 +1,4 @@
-"""The facts about a file as frozen values. Every name in them comes from the file and may hold anything."""
+"""Frozen types for what a file's metadata claims about its origin. All names in them are untrusted input."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any, Final
 ACTIVE: Final = "active"
 PARENT: Final = "parentOf"
 CERTIFICATE_CODES: Final = "signingCredential."
-"""How C2PA's status codes about a signer's certificate begin."""
+"""The prefix of C2PA's status codes about a signer's certificate."""
 
 
 class Presence(StrEnum):
@@ -18,31 +18,31 @@ class Presence(StrEnum):
     NONE = "none"
     PRESENT = "present"
     ELSEWHERE = "elsewhere"
-    """The file has only the address of one, which is never fetched."""
+    """The file only has the URL of a remote manifest, which is never fetched."""
     DAMAGED = "damaged"
 
 
 class Origin(StrEnum):
-    """How an image was made, according to its chain of manifests."""
+    """How an image was made, according to its C2PA manifests."""
 
     GENERATED = "generated"
     COMPOSITE = "composite"
-    """Parts of it are generated."""
+    """Parts of the image are generated."""
     CAMERA = "camera"
     OTHER = "other"
     UNSTATED = "unstated"
 
 
 class Certificate(StrEnum):
-    """The state of a signer's certificate, whoever issued it."""
+    """The state of a signer's certificate, regardless of whether its issuer is trusted."""
 
     VALID = "valid"
     EXPIRED = "expired"
-    """Not valid today, and no accepted time stamp shows that it was valid at the time of signing."""
+    """The certificate is not valid today, and no accepted time stamp shows that it was valid when it signed."""
     UNSUITABLE = "unsuitable"
-    """Not made for signing manifests."""
+    """The certificate is not meant for signing manifests."""
     REVOKED = "revoked"
-    """According to an OCSP response in the file."""
+    """An OCSP response in the file says that the certificate was revoked."""
     UNCHECKED = "unchecked"
 
 
@@ -58,67 +58,67 @@ class TimeStamp(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One manifest of the chain, or an ingredient to which the manifest that lists it gives a source type."""
+    """One step in an image's history: a C2PA manifest, or an ingredient that has a source type but no manifest."""
 
     id: str | None
-    """The manifest's label. None for an ingredient, which has the signer and checks of the manifest that lists it."""
+    """The manifest's label. None for an ingredient, which inherits signer and checks from the manifest that lists it."""
     relationship: str = ACTIVE
-    """`active` for the newest manifest; else `parentOf`, `componentOf` or `inputTo`."""
+    """`active` for the newest manifest; otherwise its C2PA relationship: `parentOf`, `componentOf` or `inputTo`."""
     used_by: int | None = None
     """Index of the step that has this one as an ingredient."""
     signer: str | None = None
     organisation: str | None = None
     software: tuple[str, ...] = ()
     model: str | None = None
-    """The generator that its `c2pa.ai-disclosure` names, with the version if an action states one."""
+    """The generator named in the `c2pa.ai-disclosure` assertion, with its version if an action states one."""
     actions: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
-    """IPTC's Digital Source Types, by their short names."""
+    """The IPTC Digital Source Types that the step states, as short names such as `digitalCapture`."""
     camera: str | None = None
-    """Make and model, from the signed EXIF of a manifest without ingredients."""
+    """The camera's make and model, from the signed EXIF of a manifest without ingredients."""
     signature_valid: bool | None = None
-    """Whether the manifest is as it was signed; None when that was not checked."""
+    """Whether the manifest is unchanged since it was signed; None if that was not checked."""
     certificate: Certificate = Certificate.UNCHECKED
     signer_trusted: bool | None = None
     time_stamp: TimeStamp = TimeStamp.UNCHECKED
     time: str | None = None
-    """Of the time stamp, in ISO 8601."""
+    """The time in the signature's time stamp, in ISO 8601."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ManifestFacts:
-    """What the C2PA manifests of a file say."""
+    """The claims in a file's C2PA manifests, and the results of verifying them."""
 
     presence: Presence
     address: str | None = None
-    """Of a manifest that lies elsewhere."""
+    """The URL of a remote manifest, if `presence` is `ELSEWHERE`."""
     reason: str | None = None
-    """Why a damaged one cannot be read."""
+    """Why the manifest cannot be read, if `presence` is `DAMAGED`."""
     image_unchanged: bool | None = None
-    """Whether the file is as the newest manifest signed it; None when that was not or cannot be checked."""
+    """Whether the file is unchanged since its newest manifest was signed; None if that is unknown."""
     steps: tuple[Step, ...] = ()
-    """The newest first; each stands before its ingredients."""
+    """The image's history, newest first: each step comes before its ingredients."""
     problems: tuple[str, ...] = ()
-    """C2PA's failure codes."""
+    """The failure codes that the C2PA library reported."""
     origin: Origin = Origin.UNSTATED
     origin_index: int | None = None
-    """Index of the step that names the origin."""
+    """Index in `steps` of the step that states the origin."""
     sources: tuple[str, ...] = ()
-    """The source types of that step which decide the origin; none when only its `camera` does."""
+    """The source types that determine `origin`; empty if it follows only from a camera's signed EXIF."""
 
     @property
     def active(self) -> Step | None:
-        """The newest manifest, which alone is bound to the file."""
+        """The step of the newest manifest, the only one whose signature covers the file's bytes."""
         return self.steps[0] if self.steps else None
 
     @property
     def origin_step(self) -> Step | None:
-        """The step that names the origin."""
+        """The step that states the image's origin, if any does."""
         return None if self.origin_index is None else self.steps[self.origin_index]
 
     @property
     def is_checked(self) -> bool:
-        """Whether signatures were checked, which takes the extra `c2pa`."""
+        """Whether signatures were verified, which requires the extra `c2pa`."""
         return self.active is not None and self.active.signature_valid is not None
 
     @property
@@ -128,12 +128,12 @@ class ManifestFacts:
 
     @property
     def is_well_formed(self) -> bool:
-        """Whether no check failed, apart from those of certificates."""
+        """Whether all C2PA checks passed, ignoring those of certificates."""
         return all(code.startswith(CERTIFICATE_CODES) for code in self.problems)
 
     @property
     def is_origin_intact(self) -> bool:
-        """Whether the image is unchanged, with valid signatures and certificates all the way to its origin."""
+        """Whether the image is unchanged, and each manifest back to its origin has a valid signature and certificate."""
         path = self._path_to_origin()
         return (
             bool(path and self.image_unchanged)
@@ -143,7 +143,11 @@ class ManifestFacts:
 
     @property
     def is_origin_trusted(self) -> bool:
-        """Whether every signer on that way is trusted too: anybody can name a trusted manifest as a parent."""
+        """Whether `is_origin_intact` is true and every signer back to the origin is trusted.
+
+        Trusting only the origin's signer would not be enough, because anyone can list a trusted manifest as a
+        parent.
+        """
         return self.is_origin_intact and all(step.signer_trusted for step in self._path_to_origin())
 
     def _path_to_origin(self) -> list[Step]:
@@ -154,7 +158,6 @@ class ManifestFacts:
         return path
 
     def as_json(self) -> dict[str, Any]:
-        """Return the same for programs."""
         return {
             "presence": self.presence.value,
             "address": self.address,
@@ -174,11 +177,11 @@ class ManifestFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Label:
-    """Unsigned metadata that a generator leaves in its files. It never holds any of the file's text."""
+    """A finding that a file has a generator's unsigned metadata. It never contains text from the file."""
 
     tool: str
     field: str
-    """Where it was found, such as `PNG text` or `EXIF`."""
+    """Where the metadata was found, such as `PNG text` or `EXIF`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -187,11 +190,10 @@ class FileFacts:
 
     manifest: ManifestFacts
     source_field: str | None = None
-    """IPTC's unsigned Digital Source Type, by its short name."""
+    """The unsigned IPTC Digital Source Type in the file's XMP, as a short name."""
     labels: tuple[Label, ...] = ()
 
     def as_json(self) -> dict[str, Any]:
-        """Return the same for programs."""
         return {
             "manifest": self.manifest.as_json(),
             "source_field": self.source_field,
