@@ -55,7 +55,7 @@ def visits(url):
     withdrawn = next(item for item in batches if item["result"] == "withdrawn")
     faces = ask(f"/v1/batches/{public['id']}/images", limit=5)["images"]
     unseen = ask(f"/v1/batches/{private['id']}/images", limit=1)["images"][0]
-    files = [_ask(f"{url}/v1/objects/{face['file_hash']}") for face in faces[:3]]
+    valid_file = _ask(f"{url}/v1/objects/{faces[2]['file_hash']}")
     pages = {
         "home": "/",
         "blocks": "/?before=3",
@@ -86,9 +86,9 @@ def visits(url):
         "wrong-address": "/nowhere",
     }
     audited = {
-        "audit-verified": files[2],
-        "audit-withdrawn": files[1],
-        "audit-altered": altered(describe(files[2])).data,
+        "audit-verified": valid_file,
+        "audit-withdrawn": make_picture(0).data,  # of the withdrawn batch, whose files no node serves
+        "audit-altered": altered(describe(valid_file)).data,
         "audit-not-found": make_picture(900).data,
         "audit-unreadable": b"no picture",
         "audit-proof": _ask(f"{url}/v1/evidence/{faces[2]['pixel_hash']}?version=2"),

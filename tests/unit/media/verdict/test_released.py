@@ -105,7 +105,7 @@ def test_a_trustmark_without_a_registration_claims_nothing_since_photographs_hav
     assert "0001020304050607" in heard.text
 
 
-def test_the_first_finding_of_any_layer_counts() -> None:
+def test_without_a_registration_the_unsigned_metadata_decides() -> None:
     silent = (hear_manifest("", signer="", sources=()), hear_field(picture()))
     missing = hear_registry(Result.NOT_FOUND, "not registered", is_alike=False)
     assert found(*silent, *missing) == (
@@ -118,10 +118,15 @@ def test_the_first_finding_of_any_layer_counts() -> None:
         "This image is AI-generated, according to its unsigned metadata, which anybody can write.",
     )
     assert found(hear_field(saying(CAMERA)), *missing)[0] is Finding.OTHERWISE
-    verified = hear_registry(Result.VERIFIED, "registered", is_alike=False)
-    assert found(hear_field(saying(TRAINED)), *verified)[0] is Finding.MARKED
-    withdrawn = hear_registry(Result.WITHDRAWN, "withdrawn", is_alike=False)
-    assert found(hear_field(saying(TRAINED)), *withdrawn)[0] is Finding.WITHDRAWN
+
+
+@pytest.mark.parametrize("source", [TRAINED, CAMERA])
+@pytest.mark.parametrize("result, finding", [(Result.VERIFIED, "marked"), (Result.WITHDRAWN, "withdrawn")])
+def test_registered_pixels_overrule_all_that_the_file_states(
+    source: str, result: Result, finding: str
+) -> None:
+    stated = (hear_manifest("trusted", signer="Example", sources=[source]), hear_field(saying(source)))
+    assert found(*stated, *hear_registry(result, "registered", is_alike=False))[0] == finding
 
 
 def test_a_field_can_be_an_element_and_a_file_unreadable() -> None:

@@ -90,6 +90,12 @@ def mark_tiny(client, count=1, model="m", **options):
     return [client.mark(TINY, model, watermark=False, **options) for _ in range(count)]
 
 
+def flush_error(client, seconds):
+    with pytest.raises(CheckFailedError) as caught:
+        client.flush(timeout_seconds=seconds)
+    return str(caught.value)
+
+
 @pytest.mark.parametrize("form", ["png", "jpeg", "webp"])
 def test_an_image_comes_back_marked_and_is_then_registered(node, connect, form):
     with connect(node) as client:
@@ -197,8 +203,13 @@ def test_references_go_to_the_node_only_when_asked_for(connect, tmp_path, keeps)
     assert set(references.digests()) == {item.file_hash for item in marked if keeps}
 
 
-def test_threads_and_clients_share_one_batch_for_each_model_and_size(node, connect):
-    with connect(node) as first, connect(node) as second, ThreadPoolExecutor(8) as threads:
+def test_threads_and_clients_share_one_batch_for_each_model_and_size(connect, tmp_path):
+    with (
+        start_node(tmp_path, spacing_ms=600_000) as node,  # no block interval ends before the test times out
+        connect(node) as first,
+        connect(node) as second,
+        ThreadPoolExecutor(8) as threads,
+    ):
 
         def mark(number):
             image = TINY[: 8 - number % 2]
@@ -210,7 +221,8 @@ def test_threads_and_clients_share_one_batch_for_each_model_and_size(node, conne
         assert [batch.record_count for batch in waiting_batches(node)] == [10] * 4
         assert len(node.waiting()) == 4 + 2
         node.seal()
-    assert len({(claim.batch, claim.record) for item in marked for claim in registrations(node, item)}) == 40
+        claims = [claim for item in marked for claim in registrations(node, item)]
+    assert len({(claim.batch, claim.record) for claim in claims}) == 40
 
 
 async def test_a_batch_goes_out_by_itself_after_a_block_interval(connect, tmp_path):
@@ -249,8 +261,8 @@ def test_a_backlog_waits_for_the_node_up_to_its_limit_and_then_leaves_the_outbox
         marked = mark_tiny(client, 3)
         with pytest.raises(BacklogFullError, match=r"3 images wait .* the limit is 3"):
             mark_tiny(client)
-        with pytest.raises(CheckFailedError, match="Connection refused"):
-            client.flush(timeout_seconds=0.4)
+        # The error names the refusal only if a connection was tried in time.
+        assert any("Connection refused" in flush_error(client, seconds) for seconds in (0.1, 1, 10, 100))
     assert "Marked images stay in" in caplog.text
     assert keys_with_backlog(tmp_path / "data") == (SUBMITTER.public,)
     with connect(node, backlog_max=3) as client:
