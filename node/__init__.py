@@ -1,5 +1,5 @@
-"""A peer: store, mempool, miner, transport, sync, HTTP API and explorer pages.
+"""The node: store, mempool, miner, peer connections, synchronisation, HTTP API and explorer, plus its client.
 
-Owns everything that touches disk, clock and network around the rules of `facechain.consensus`.
-Refuses to know how faces are made: it never imports `facechain.gan`, so a validator runs without torch.
+This package adds disk, clock and network I/O to the pure rules of `facechain.consensus`. It never imports
+`facechain.gan`, so a validator runs without torch.
 """

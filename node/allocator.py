@@ -1,8 +1,8 @@
-"""How the C library's allocator keeps memory that is not in use: for a process that lives long.
+"""Tunes glibc's malloc so that a long-running node returns freed memory to the system.
 
-Owns three settings of glibc and nothing else. Bodies of many MiB come and go in several threads. By default glibc
-raises the size from which it maps a block of memory of its own to 32 MiB as soon as such blocks are freed, and gives
-each thread an arena: what is freed then stays, in pieces, with the process (489 MiB instead of 243 in `bench_node_memory`).
+Block bodies of many MiB are allocated and freed in several threads. By default glibc then raises its mmap
+threshold to 32 MiB and gives each thread an arena, so freed memory stays with the process in fragments (489
+MiB instead of 243 in `bench_node_memory`).
 """
 
 from __future__ import annotations
@@ -14,11 +14,14 @@ from typing import Final
 M_TRIM_THRESHOLD: Final = -1
 M_MMAP_THRESHOLD: Final = -3
 M_ARENA_MAX: Final = -8
-"""Numbers of mallopt(3)."""
+"""Like the two constants above, a parameter number of mallopt(3)."""
 
 LARGE_BYTES: Final = 384 * 2**10
-"""Blocks of memory from this size on are mapped one by one. asyncio reads each piece of a TLS stream into a new block
-of 256 KiB, which it then cuts to size: mapped, that costs 23 µs a read instead of 0.4."""
+"""The mmap threshold: allocations of at least this size get their own mapping.
+
+It is above the 256 KiB buffer that asyncio allocates for each TLS read, which would cost 23 µs instead of 0.4
+if mapped.
+"""
 
 SETTINGS: Final = (
     (M_MMAP_THRESHOLD, LARGE_BYTES),
@@ -30,10 +33,10 @@ _log = logging.getLogger(__name__)
 
 
 def give_memory_back() -> bool:
-    """Set the allocator so that large blocks go back to the system when they are freed.
+    """Configure malloc to return large allocations to the system when they are freed.
 
-    Call before threads are started. Returns False where the C library has no such settings (musl, macOS); everything
-    works there, with more memory.
+    Call this before starting threads. Return False if the C library lacks these settings (musl, macOS); the
+    node then works but uses more memory.
     """
     try:
         mallopt = ctypes.CDLL(None).mallopt

@@ -1,7 +1,7 @@
-"""Is this machine's clock right? What blocks, peers and the clock itself say about it, and what to do.
+"""Detects a wrong system clock from block times, peers' clocks and sudden jumps, and says how to fix it.
 
-Owns the judgement, and no clock: its readings are handed in. A clock that was set forth or back is believed after a
-minute, so that a miner seals no block with a time that others refuse.
+After the clock jumps, mining pauses for a minute, so that no block gets a timestamp that other nodes would
+refuse. All clock readings are passed in by the caller.
 """
 
 from __future__ import annotations
@@ -11,29 +11,29 @@ from dataclasses import dataclass
 from typing import Final
 
 SETTLE_MS: Final = 60_000
-"""For a clock that was set to be believed."""
+"""How long after a jump of the system clock the new time is accepted."""
 
 MEND: Final = "correct this machine's clock, for example with: timedatectl set-ntp true"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClockTrouble:
-    """Something is wrong with this machine's clock, or was when a block was sealed."""
+    """A problem with this machine's clock or with a block's timestamp, and the advice (`cure`) for the operator."""
 
     reason: str
     cure: str
     pauses_mining: bool
-    """Whether blocks sealed now would be refused by others."""
+    """Whether mining must pause, because other nodes would refuse blocks with the current time."""
 
     def __str__(self) -> str:
         return f"{self.reason}; {self.cure}"
 
 
 class ClockHealth:
-    """Compares the wall clock with one that nobody sets, and both with what the network says."""
+    """Checks the wall clock against the monotonic clock, and against the times of blocks and peers."""
 
     def __init__(self, limit_ms: int, *, wall_ms: Callable[[], int], steady_ms: Callable[[], int]) -> None:
-        """`limit_ms`: how far ahead a block's time may be, by the rules."""
+        """`limit_ms` is how far in the future the consensus rules allow a block's timestamp to be."""
         self._limit_ms = limit_ms
         self._wall_ms = wall_ms
         self._steady_ms = steady_ms
@@ -43,10 +43,13 @@ class ClockHealth:
     def trouble(
         self, *, tip_ms: int, blocks_ahead_ms: int, peers_ahead_ms: int | None
     ) -> ClockTrouble | None:
-        """Return what is wrong; None while nothing is.
+        """Return the current clock problem, or None if there is none.
 
-        `tip_ms`: time of the tip's header. `blocks_ahead_ms`: how far blocks of others, which have to wait, are ahead of
-        the clock. `peers_ahead_ms`: the median of the same for peers' clocks, None when no peer said his.
+        Args:
+            tip_ms: the timestamp of the tip.
+            blocks_ahead_ms: how far the blocks that are held back for a future timestamp are ahead of the
+                clock.
+            peers_ahead_ms: the median offset of the peers' clocks; None if no peer has reported its time.
         """
         if blocks_ahead_ms:
             alone = peers_ahead_ms is not None and peers_ahead_ms <= self._limit_ms // 2
@@ -76,7 +79,7 @@ class ClockHealth:
         return None
 
     def _jump_ms(self) -> int:
-        """Return by how much the clock was set lately, 0 when it was not, or long enough ago."""
+        """Return the size of a recent jump of the wall clock; 0 if there was none in the last `SETTLE_MS`."""
         steady = self._steady_ms()
         jump = self._wall_ms() - steady - self._apart_ms
         if abs(jump) <= self._limit_ms:

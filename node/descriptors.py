@@ -1,4 +1,4 @@
-"""How many files and sockets this process may have open, and how many of them the HTTP API may take."""
+"""Raises the process's limit of open files, and derives from it how many connections the HTTP API may hold."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import resource
 from typing import Final
 
 WANTED: Final = 65_536
-"""More than any node needs; the limit of the system, if it is lower, stays as it is."""
+"""The limit of open files that a node requests, or the system's hard limit if that is lower."""
 
 SET_ASIDE: Final = 192
-"""For the store, logs, miners and peers, and for an answer about the node's health."""
+"""File descriptors reserved for the store, logs, miners, peers and health checks, and so not given to the API."""
 
 API_CONNECTIONS_MAX: Final = 4_096
 
 
 def raise_limit() -> int:
-    """Raise the soft limit of open files towards the hard one; return what holds now."""
+    """Raise the soft limit of open files towards the hard limit, and return the resulting limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = WANTED if hard == resource.RLIM_INFINITY else min(WANTED, hard)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
@@ -25,7 +25,7 @@ def raise_limit() -> int:
 
 
 def api_connections_max() -> int:
-    """Return how many connections the HTTP API may hold: what is left of the limit, within reason."""
+    """Return the HTTP API's connection limit: the open-file limit less `SET_ASIDE`, clamped to 16 to 4,096."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return API_CONNECTIONS_MAX

@@ -1,6 +1,6 @@
-"""The HTTP server of a node: the API's routes and the explorer's pages on one port.
+"""The node's HTTP server, which serves the API and the explorer on one port.
 
-Owns the application's parts and its lifetime. An async context manager: it listens while it is entered.
+This module assembles the aiohttp application, and starts and stops it together with its background tasks.
 """
 
 from __future__ import annotations
@@ -45,21 +45,20 @@ from .wire.listening import open_socket
 BACKLOG: Final = 128
 MISSING_OBJECTS: Final = "/v1/objects/missing"
 DETECT_ONLY_PATHS: Final = frozenset({"/healthz", "/v1/look-ups"})
-"""What `api_detect_only` leaves of the API: the health check, and the page's look-up by hash."""
+"""The API routes that stay enabled with `api_detect_only`: the health check, and the lookup by hash."""
 
 
 class ApiListenError(Exception):
-    """The API's address cannot be listened on."""
+    """The HTTP API cannot listen on its configured address."""
 
     code: Final = "api-listen"
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
         return f"{self.code}: {self}"
 
 
 def create_application(context: ApiContext) -> web.Application:
-    """Return the application with its routes and pages; nothing listens yet."""
+    """Build the aiohttp application with the API's routes and the explorer's pages, without starting it."""
     app = web.Application(middlewares=[answer, lost_as_page], client_max_size=MAX_HTTP_BODY_BYTES)
     app[CONTEXT] = context
     is_whole = not context.config.detect_only
@@ -80,12 +79,12 @@ async def _close_uploads(app: web.Application) -> None:
 
 
 async def _refuse_method(request: web.Request) -> web.Response:
-    """Answer 405 where another route would take the last word of the path for a hash."""
+    """Respond with 405, so that the route `/v1/objects/{hash}` does not treat "missing" as a hash."""
     raise web.HTTPMethodNotAllowed(request.method, ["POST"])
 
 
 def _answer_head(router: web.UrlDispatcher) -> None:
-    """Let HEAD do what GET does wherever there is no HEAD yet; the HTTP layer leaves out the body."""
+    """Add a HEAD route for each GET route that lacks one. aiohttp omits the response body."""
     for resource in router.resources():
         routes = {route.method: route for route in resource}
         if isinstance(resource, web.Resource) and "GET" in routes and "HEAD" not in routes:
@@ -97,17 +96,17 @@ async def _get_openapi(request: web.Request) -> web.Response:
 
 
 def _admit(server: web.Server, context: ApiContext) -> asyncio.Protocol:
-    """Serve one more connection; when that is too many, the oldest one that asks nothing goes for it."""
+    """Return the protocol for a new connection. At the connection limit, first close the oldest idle connection."""
     held = server.connections
     if len(held) >= context.config.connections_max:
         idle = next((item for item in held if item not in context.load.asking), None)
         if idle is not None:
-            idle.force_close()  # what was answered is still sent
+            idle.force_close()  # buffered responses are still sent
     return server()
 
 
 def _forget_when_erased(context: ApiContext, application: web.Application) -> None:
-    """Have the thumbnails and the index rows of erased files removed with them."""
+    """Register callbacks that remove an erased file's thumbnail and its rows in the manifest index."""
     folders, loop = context.config.images, asyncio.get_running_loop()
     if folders is not None and context.manifests is not None:
         folders.on_erased.append(context.manifests.forget)
@@ -130,7 +129,7 @@ class ApiServer:
 
     @property
     def port(self) -> int:
-        """The port that it listens on (the free one that was found when 0 was asked for)."""
+        """The port that the server listens on, which the system chose if port 0 was configured."""
         if self._runner is None:
             raise RuntimeError("expected an entered ApiServer, got one that does not listen")
         return self._port
@@ -142,10 +141,10 @@ class ApiServer:
         return f"http://{host}:{self.port}"
 
     async def __aenter__(self) -> Self:
-        """Listen.
+        """Start listening, and start the background tasks.
 
         Raises:
-            ApiListenError: the address is taken or not this machine's.
+            ApiListenError: the address is in use, or is not one of this machine's.
         """
         listening = await self._listen()
         config = self._config
@@ -186,7 +185,7 @@ class ApiServer:
             handler_cancellation=True,
         )
         await self._runner.setup()
-        server = cast("web.Server", self._runner.server)  # there is one once the runner is set up
+        server = cast("web.Server", self._runner.server)  # set by `setup`
         self._site = await asyncio.get_running_loop().create_server(
             partial(_admit, server, self._context), sock=listening, backlog=BACKLOG
         )

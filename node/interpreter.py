@@ -1,7 +1,4 @@
-"""How Python's interpreter shares its time: for a process with an event loop, a thread that verifies, and many objects.
-
-Owns two settings of CPython and nothing else.
-"""
+"""Tunes CPython's thread switch interval and garbage collector for a node's workload."""
 
 from __future__ import annotations
 
@@ -12,25 +9,29 @@ from contextlib import contextmanager
 from typing import Final
 
 SWITCH_SECONDS: Final = 0.0002
-"""How long a thread may keep the interpreter while another one waits for it. Verifying a signature lets go of it for
-60 µs; by default (5 ms) it is given back that much later while the event loop is busy, and a block's signatures
-take seconds."""
+"""How long a thread may hold the GIL while another thread waits for it.
+
+Verifying a signature releases the GIL for 60 µs. With the default of 5 ms and a busy event loop, getting it
+back takes so long that a block's signatures take seconds.
+"""
 
 GC_THRESHOLDS: Final = (50_000, 20, 20)
-"""New objects, less those that are gone, after which the youngest are searched for cycles, and how often that is done
-until the older ones are. Waiting statements are many objects without cycles, and with the defaults (700, 10, 10)
-looking at them again and again takes a tenth of a node's time under load."""
+"""The thresholds for `gc.set_threshold`, raised so that the cycle collector runs less often.
+
+The mempool holds many objects without cycles. With the defaults (700, 10, 10), scanning them takes a tenth of
+a node's time under load.
+"""
 
 
 def settle_interpreter() -> None:
-    """Set both for the whole process."""
+    """Set the thread switch interval and the garbage collector's thresholds for the whole process."""
     sys.setswitchinterval(SWITCH_SECONDS)
     gc.set_threshold(*GC_THRESHOLDS)
 
 
 @contextmanager
 def settled_interpreter() -> Iterator[None]:
-    """Set both until the context ends, for a command that another program may call in its own process."""
+    """Apply `settle_interpreter` temporarily, for a command that may run inside another program's process."""
     seconds, thresholds = sys.getswitchinterval(), gc.get_threshold()
     settle_interpreter()
     try:

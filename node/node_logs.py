@@ -1,7 +1,7 @@
-"""Where a node's log lines go and what they look like.
+"""Sets up a node's logging: text or JSON lines, written to standard error and to a rotating file.
 
-Owns the two formats (lines for people, JSON objects for machines), the rotating file in the data directory, and
-its opening anew for a program such as logrotate. Nothing is printed to standard output: that is for a command's data.
+Repeated warnings are rate-limited, and the file can be reopened for tools such as logrotate. Standard output
+is reserved for a command's data.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ LOG_FILES_KEPT = 4
 REPEAT_SECONDS = 60.0
 IS_NEWS = "facechain_is_news"
 REPEATS_KEPT = 256
-"""Kinds of lines whose repetition is noticed."""
+"""Most distinct messages that the filter for repeated warnings remembers."""
 
 _LINE = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
 
 
 class LineFormatter(logging.Formatter):
-    """Lines for people, each with its time as `2026-12-18T17:20:33.123+01:00`."""
+    """Formats log records as text, with timestamps such as `2026-12-18T17:20:33.123+01:00`."""
 
     def formatTime(self, record: logging.LogRecord, datefmt: str | None = None) -> str:  # noqa: N802 - the name is logging's
         """Return the local time with its offset, so that lines of several machines can be put in order."""
@@ -40,7 +40,6 @@ class JsonFormatter(LineFormatter):
     """One JSON object per line: time, level, logger, message, and the exception when there is one."""
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the line."""
         row = {
             "time": self.formatTime(record),
             "level": record.levelname.lower(),
@@ -53,15 +52,15 @@ class JsonFormatter(LineFormatter):
 
 
 class PatientFileHandler(RotatingFileHandler):
-    """Leaves lines out while the disk takes none; they go to standard error all the same."""
+    """A rotating log file that silently drops lines while the disk fails. They still go to standard error."""
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the name is logging's
-        """Pass over what the disk refuses, without a traceback for each line."""
+        """Ignore disk errors, instead of printing a traceback for each lost line."""
         if not isinstance(sys.exc_info()[1], OSError):
             super().handleError(record)
 
     def reopen(self) -> None:
-        """Go on in a new file of the same name, after somebody moved the old one away."""
+        """Close the log file so that the next line reopens it, after a tool such as logrotate has moved it."""
         with self.lock or contextlib.nullcontext():
             if self.stream is not None:
                 self.stream.close()
@@ -69,16 +68,16 @@ class PatientFileHandler(RotatingFileHandler):
 
 
 def tells_of_this_node(record: logging.LogRecord) -> bool:
-    """Tell whether a line of the HTTP servers is worth a place: bytes of a stranger that are no HTTP are not.
+    """A log filter that drops aiohttp's reports of malformed HTTP requests.
 
-    aiohttp writes a traceback for each such request, so that anybody could fill the log.
+    aiohttp logs a traceback for each one, which would let anyone fill the log.
     """
     told = record.exc_info
     return not (isinstance(told, tuple) and isinstance(told[1], HttpProcessingError))
 
 
 class Repeats(logging.Filter):
-    """Lets a warning or an error pass once a minute; the next one of its kind says how many were left out."""
+    """A log filter that passes each distinct warning or error at most once a minute, and counts the repeats."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         super().__init__()
@@ -86,9 +85,9 @@ class Repeats(logging.Filter):
         self._seen: dict[tuple[str, str], tuple[float, int]] = {}
 
     def filter(self, record: logging.LogRecord) -> bool:
-        """Tell whether a line is written; its text then names those that were not.
+        """Return whether to log the record, and add the number of suppressed repeats to its message.
 
-        Every handler asks; the first one's answer holds for all.
+        All handlers share this filter, so the first decision is cached on the record.
         """
         if record.levelno < logging.WARNING:
             return True
@@ -115,7 +114,7 @@ class Repeats(logging.Filter):
 
 
 def reopen_log_files() -> None:
-    """Write the lines that come next to a new file: what SIGHUP asks of a node."""
+    """Reopen the node's log file. This is the handler for SIGHUP."""
     for handler in logging.getLogger("facechain").handlers:
         if isinstance(handler, PatientFileHandler):
             handler.reopen()

@@ -1,10 +1,11 @@
-"""Marks and registers images that came over a node's API, with the client library.
+"""Marks and registers images that are uploaded to a node's API, by calling the client library.
 
-Owns the limits of an archive that a program sends, how long a token's key stays in memory, and what the API answers when
-an image is refused. The client library does the work and talks to the node, so an image is treated the same everywhere.
+The client talks to this same node, so an image is treated as if a program had submitted it. This module
+limits uploaded archives, decides how long a token's key stays in memory, and converts the client's errors to
+HTTP responses.
 
-This is the only part of a node that imports the client library. Whoever starts a node hands it `register` and a
-`MarkingClients`.
+It is the only part of the node that imports the client library. The code that starts a node passes in
+`register` and a `MarkingClients`.
 """
 
 from __future__ import annotations
@@ -47,17 +48,17 @@ _log = logging.getLogger(__name__)
 
 FILES_MAX: Final = 16_384
 UNPACKED_BYTES_MAX: Final = 2**28
-"""Of an archive: what its members may take together."""
+"""Largest total unpacked size of an uploaded zip archive."""
 
 TIMEOUT_SECONDS: Final = 60.0
 KEY_IDLE_SECONDS: Final = 60.0
-"""A key is forgotten when it has had no request for this long and none of its images is waiting."""
+"""A signing key is dropped from memory after this long without a request, if none of its images is queued."""
 _ADVICE_OVER_HTTP: Final = (
     ("--source-type ", "source_type="),
     ("mark it without a watermark", "add watermark=false"),
     ("mark it without another one", "add watermark=false"),
 )
-"""What the library advises, and the same in the parameters of `POST /v1/marked-images`."""
+"""Replacements that turn the library's advice into the query parameters of `POST /v1/marked-images`."""
 _STOPPING: Final = "this node is stopping; try again"
 
 
@@ -65,7 +66,7 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
     """Register an image, or those of a zip archive, at the node at `api`; return the receipt as JSON.
 
     Raises:
-        ApiProblem: says what the sender did wrong, or when to come again.
+        ApiProblem: the upload is invalid or refused, or should be retried later.
     """
     with temporary_folder() as folder:
         file = folder / f"images{ARCHIVE_SUFFIX}"
@@ -84,19 +85,20 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
 
 @dataclass(slots=True, kw_only=True)
 class _Opened:
-    """The client of one key."""
+    """An open marking client for one key, with the counters that decide when it is idle."""
 
     client: AsyncMarkingClient
     requests: int = 0
-    """Those that are under way."""
+    """The number of requests that are using the client now."""
     was_used: bool = False
     """Whether a request ended since the last check for idleness."""
 
 
 class MarkingClients:
-    """The API's `MarkingPort`: one `AsyncMarkingClient` for each key that is in use.
+    """Implements the API's `MarkingPort` with one `AsyncMarkingClient` for each key that is in use.
 
-    Only a token opens its key. So a client is opened by a request, also when images from before a restart are waiting.
+    A key can be decrypted only with its token. So a client is opened only by a request, even if images from
+    before a restart are still queued.
     """
 
     def __init__(self, config: NodeConfig, network_id: bytes) -> None:
@@ -117,7 +119,7 @@ class MarkingClients:
         read_key(read_private_file(key, max_bytes=FILE_BYTES_MAX), certificates, str(key))
 
     def warn_of_backlog(self) -> None:
-        """Log the keys whose images from before this start are waiting for a token."""
+        """Log a warning for each key whose queued images cannot be delivered until a request brings its token."""
         for public in keys_with_backlog(self._config.data_dir):
             _log.warning(
                 "marked images of key %s are not confirmed yet; their registration goes on with the next request to "
@@ -126,7 +128,7 @@ class MarkingClients:
             )
 
     async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedFile:
-        """Return the marked file once its registration is on disk."""
+        """Mark an image with the sender's key, and return the file once its registration is queued on disk."""
         async with self._client_of(sender) as client:
             return await client.mark(
                 content,
@@ -138,7 +140,7 @@ class MarkingClients:
             )
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
-        """Return a file's receipt as JSON, once it has `wait` confirmations or the time to wait is over."""
+        """Return a marked file's receipt as JSON, after `wait` confirmations or `RECEIPT_WAIT_SECONDS`."""
         async with self._client_of(sender) as client:
             try:
                 found = await client.receipt(file_hash.hex(), wait=wait, timeout_seconds=RECEIPT_WAIT_SECONDS)
@@ -147,14 +149,14 @@ class MarkingClients:
             return found.to_json()
 
     async def close(self) -> None:
-        """Submit what is waiting and forget the keys."""
+        """Close all marking clients, which try to deliver their queues, and drop their keys from memory."""
         async with self._opening:
             self._closing.set()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     @asynccontextmanager
     async def _client_of(self, sender: Sender) -> AsyncIterator[AsyncMarkingClient]:
-        """Lend the client of a key to one request, and turn its errors into answers."""
+        """Yield the marking client for the sender's key, and convert its errors to `ApiProblem`s."""
         async with self._opening:
             if self._closing.is_set():
                 raise _come_again(503, "busy", _STOPPING)
@@ -167,7 +169,7 @@ class MarkingClients:
         except OSError as error:
             _log.error("a marked image could not be registered: %s", error)
             raise _come_again(503, "store-unavailable", "this node cannot write to its disk") from error
-        except RuntimeError as error:  # how a closed client refuses
+        except RuntimeError as error:  # raised by a closed client
             if not self._closing.is_set():
                 raise
             raise _come_again(503, "busy", _STOPPING) from error
@@ -216,7 +218,7 @@ class MarkingClients:
 
 
 def _why_unavailable(error: Exception) -> str:
-    """Return what the sender may know of why the node cannot mark."""
+    """Return an explanation of why the node cannot mark images that is safe to send to the caller."""
     if isinstance(error, ModuleNotFoundError):
         return "this node cannot mark images; its operator must install facechain-node[c2pa]"
     if isinstance(error, FileNotFoundError):
@@ -232,7 +234,7 @@ def _come_again(status: int, code: str, message: str) -> ApiProblem:
 
 
 def _keep(content: bytes, file: Path) -> None:
-    """Write an archive to a file, unless it holds more than one request may bring."""
+    """Check an uploaded zip archive against the limits for one request, and write it to `file`."""
     try:
         with open_zip(BytesIO(content), max_members=FILES_MAX) as archive:
             members = list_members(archive)
@@ -246,7 +248,7 @@ def _keep(content: bytes, file: Path) -> None:
 
 
 def _problem(error: ClientError, folder: str) -> ApiProblem:
-    """Return what the sender is told; paths of this machine are none of their business."""
+    """Convert a client error to an HTTP error, removing the local path `folder` from its message."""
     message = error.diagnostics().replace(f"{folder}/", "")
     if isinstance(error, NodeRefused):
         seconds = error.retry_after_seconds

@@ -1,7 +1,7 @@
-"""Running a node as a process: signals, and the file that tells where it listens.
+"""Runs a node as a process: shuts it down on SIGTERM and SIGINT, and reopens its log on SIGHUP.
 
-Owns `node.json` in the data directory (process id, addresses, network), which is there exactly while
-the node takes connections, the shutdown on SIGTERM and SIGINT, and a new log file on SIGHUP.
+While the node accepts connections, `node.json` in the data directory holds its process id, addresses and
+network.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""A node: the one place where all its parts are built and run together.
+"""The node's composition root: `Node` builds all components, connects them, and runs them until shutdown.
 
-Owns start-up, the task group in which everything runs, and shutdown. It is the `NodePort` of the
-HTTP API. Every other module of the node is handed what it needs.
+`Node.open` opens the store and the chain. `Node.run` then opens the peer port and the HTTP API, and runs the
+peer connections and the miner in one task group. The chain and the mempool are changed only through
+`ChainRunner`. `Node` is also the interface (`NodePort`) through which the HTTP API and the miner reach the
+rest.
 """
 
 from __future__ import annotations
@@ -56,7 +58,7 @@ from .store.port import Store
 from .wire.handshake import PROTOCOL_VERSIONS, LocalNode
 
 RATE_WINDOW_SECONDS = 10.0
-"""Blocks per second are those of this long a time."""
+"""The period over which the reported rate of blocks per second is averaged."""
 
 _log = logging.getLogger(__name__)
 
@@ -69,7 +71,7 @@ class NodeKeys:
     mining: LedgerKey | None
     api_token: str
     admin_token: str = ""
-    """Of the routes that change peers; empty: nobody may."""
+    """The token for the routes that change peers and bans. If it is empty, they are disabled."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -86,24 +88,22 @@ def clock_ms() -> int:
 
 
 def steady_ms() -> int:
-    """Return milliseconds of a clock that nobody sets."""
+    """Return the monotonic clock in milliseconds."""
     return int(time.monotonic() * 1_000)
 
 
 class SystemClock:
-    """The miner's clock."""
+    """The real-time clock that the miner uses; tests substitute their own."""
 
     def now_ms(self) -> int:
-        """Return Unix time in milliseconds."""
         return clock_ms()
 
     async def sleep(self, seconds: float) -> None:
-        """Wait."""
         await asyncio.sleep(seconds)
 
 
 class Node:
-    """A running node with all its parts. Built with :meth:`open`, then `run` until the stop event is set."""
+    """A node with all its components. Create it with :meth:`open`, then call :meth:`run`."""
 
     def __init__(
         self,
@@ -115,7 +115,7 @@ class Node:
         register: Registrar | None = None,
         marking: MarkingPort | None = None,
     ) -> None:
-        """Put the parts together; nothing runs yet."""
+        """Build and connect the components, without starting them."""
         self.config = config
         self._register, self._marking = register, marking
         self._trust_lists = load_trust_lists(config.c2pa_trust, config.c2pa_tsa_trust)
@@ -133,7 +133,7 @@ class Node:
             self.workers = HashlibWorkers(config.mining_workers, named(config.mining_backend))
         self.miner = self._build_miner()
         self._is_sole_producer = False
-        """As of the last time that the miner looked at the tip."""
+        """Whether the mining key was the only producer when the miner last checked the tip."""
         self._first_producers = frozenset(
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
@@ -167,14 +167,15 @@ class Node:
         register: Registrar | None = None,
         marking: MarkingPort | None = None,
     ) -> Iterator[Node]:
-        """Open the data directory's store and chain; closed at the end of the context.
+        """Open the store and the chain in the data directory, and yield a node that is not yet running.
 
         `register` and `marking` register the images that programs send to the API.
 
         Raises:
             StoreError: the store is in use, damaged, or of another version.
-            ChainMismatch: it holds another network.
-            LibraryMismatch: this machine would judge signatures otherwise than the network.
+            ChainMismatch: the store belongs to another network.
+            LibraryMismatch: this machine's Ed25519 library would accept different signatures than the
+                network.
         """
         check_library()
         policy = ChainPolicy(
@@ -198,15 +199,13 @@ class Node:
             clock=SystemClock(),
         )
 
-    # Running.
-
     async def run(self, stop: asyncio.Event, started: asyncio.Future[Addresses] | None = None) -> None:
-        """Open the ports and work until ``stop`` is set; ``started`` is told the addresses.
+        """Open the ports and run until ``stop`` is set. ``started`` receives the addresses once they are open.
 
         Raises:
             ListenFailed: a port is taken.
             WrongNetworkPeers: no peer of `--peers` belongs to this network.
-            UpgradeNeeded: the chain came to a protocol version that this node does not know.
+            UpgradeNeeded: the chain reached a protocol version that this node does not implement.
         """
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self.runner)
@@ -278,15 +277,13 @@ class Node:
         )
 
     async def _mine(self, miner: MinerController) -> None:
-        """Mine; while the store fails, wait."""
+        """Run the miner, pausing it while the store is failing."""
         while True:
             await self.runner.until_it_works()
             try:
                 await miner.run()
             except StoreError as error:
                 _log.warning("mining is paused until the store works again: %s", error)
-
-    # What happens.
 
     def _on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
         tip = self.chain.tree.tip
@@ -327,11 +324,11 @@ class Node:
         reason = None if trouble is None else trouble.reason
         self.events.publish(StoreChanged(ok=trouble is None, reason=reason))
 
-    # The port of API and miner.
+    # The interface that the HTTP API and the miner use.
 
     @property
     def pool(self) -> Mempool:
-        """The statements that wait; to be read only."""
+        """The mempool, which callers must not modify."""
         return self.runner.mempool.pool
 
     def now_ms(self) -> int:
@@ -340,31 +337,31 @@ class Node:
 
     @property
     def equivocations(self) -> Equivocations:
-        """Keys that said two things in one place."""
+        """The evidence of keys that signed two blocks or statements for the same position."""
         return self.hub.sync.equivocations
 
     @property
     def peer_control(self) -> PeerAdmin:
-        """What the operator may do about peers."""
+        """The operator's interface for managing peers and bans."""
         return self.peering.admin
 
     def holders(self, leaf: bytes) -> int:
-        """Return how many peers are known to hold a statement."""
+        """Return how many peers are known to have the statement with the id `leaf`."""
         return self.hub.relay.holders(leaf)
 
     async def fetch_image(self, file_hash: bytes) -> bytes | None:
-        """Return an image of a public batch, from here or else from a peer; None when nobody has it."""
+        """Return an image file of a public batch, from local storage or else a peer; None if it is not available."""
         return await self.hub.images.fetch(file_hash)
 
     async def settled(self) -> None:
-        """Wait until no change of chain and mempool is half-way."""
+        """Wait until any update of the chain and the mempool that is in progress has finished."""
         await self.runner.call(lambda: None)
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
-        """Take statements into the durable mempool and tell peers.
+        """Add statements to the durable mempool, and announce the new ones to peers.
 
         Raises:
-            StoreError: the store fails, and nothing was acknowledged.
+            StoreError: the store is failing, and nothing was acknowledged.
         """
         self.runner.check_works()
         answers = await self.runner.submit(statements)
@@ -375,9 +372,9 @@ class Node:
         return answers
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
-        """Return what the tip says about the next block by ``producer``, once the store works."""
+        """Return the conditions under which ``producer`` may mine the next block. Waits while the store is failing."""
         await self.runner.until_it_works()
-        now_ms = clock_ms()  # before the look at the clock: one that is set meanwhile dates no block
+        now_ms = clock_ms()  # read before the check, so that a later jump of the clock cannot date a block
         clock = self.clock_trouble()
 
         def look() -> MiningSituation:
@@ -400,23 +397,23 @@ class Node:
         return await self.runner.call(look)
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> Template:
-        """Build the next block on the tip; raises ConsensusError when that cannot be."""
+        """Build a template for the next block on the tip. Raise ConsensusError if no valid block is possible."""
         return await self.runner.template(producer, now_ms)
 
     async def build_next(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Build the block after one that was sealed and not submitted; None when it has to be submitted first."""
+        """Build a template on a mined block that is not yet submitted; None if that block must be submitted first."""
         return await self.runner.next_template(before, sealed, now_ms)
 
     async def submit_block(self, block: Block) -> ChainUpdate:
-        """Take a block that this node sealed."""
+        """Add a block that this node mined to the chain."""
         return await self.submit_blocks([block])
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
-        """Take blocks that this node sealed, each on the one before."""
+        """Add consecutive blocks that this node mined to the chain."""
         return await self.hub.submit_blocks(blocks)
 
     def status(self) -> NodeStatus:
-        """Return what only the running node knows."""
+        """Return the node's runtime status: version, uptime, synchronisation progress and mining."""
         sync, now = self.hub.sync, time.monotonic()
         behind = sync.behind()
         return NodeStatus(
@@ -439,14 +436,14 @@ class Node:
         )
 
     def store_trouble(self) -> StoreTrouble | None:
-        """Return why the store takes no changes; None while it does."""
+        """Return why the store cannot be written; None if it works."""
         trouble = self.runner.trouble
         if trouble is None:
             return None
         return StoreTrouble(reason=trouble.diagnostics(), since_ms=self.runner.trouble_since_ms)
 
     def clock_trouble(self) -> ClockTrouble | None:
-        """Return what is wrong with this machine's clock; None while nothing is."""
+        """Return the current problem with this machine's clock, or None. Log it when it changes."""
         found = self.clock.trouble(
             tip_ms=self.chain.tree.tip.time_ms,
             blocks_ahead_ms=self.chain.clock_watch.ahead_ms(clock_ms()),

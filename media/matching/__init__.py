@@ -1,1 +1,1 @@
-"""Whether an image is a copy of another: alignment, comparison by region, and the chance of a false match."""
+"""Decides whether one image is a copy of another, by aligning the two and comparing them region by region."""

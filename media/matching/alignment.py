@@ -1,7 +1,7 @@
-"""Where a reference may lie in an image that was cropped, scaled, mirrored, turned or framed.
+"""Locates a reference image inside an image that may be a cropped, scaled, mirrored, rotated or framed copy of it.
 
-Three searches propose placements, the cheapest first, and each is corrected to a fraction of a pixel. Whether the
-images agree there is decided in `differences`.
+Three searches, the cheapest first, propose placements (affine transforms), and each is refined to sub-pixel
+accuracy. `differences` then decides whether the aligned images agree.
 """
 
 from __future__ import annotations
@@ -30,29 +30,29 @@ from .working_copy import (
 THUMBNAIL_SIDE: Final = 32
 CROP_SEARCH_SIDE: Final = 56
 CROP_SHARES: Final = tuple(0.955**step for step in range(19))
-"""How much of the reference's side a crop may have kept: from all of it to 44%."""
+"""The crop sizes that are tried, as fractions of the reference's side: from 100% down to 44%."""
 
 CORRELATION_MIN: Final = 0.3
-"""A proposal that correlates less is not refined."""
+"""Lowest normalised cross-correlation at which a proposed placement is worth refining."""
 
 KEYPOINT_SIDES: Final = (192, 640)
-"""Least and greatest longer side at which keypoints are detected."""
+"""Images are scaled so that their longer side is in this range, in pixels, before keypoints are detected."""
 
 REFERENCE_KEYPOINTS: Final = 800
 IMAGE_KEYPOINTS: Final = 4_000
-"""More, since text around the reference takes the strongest."""
+"""Most keypoints in the checked image. It exceeds `REFERENCE_KEYPOINTS`, since added text attracts the strongest."""
 
 KEYPOINT_MATCHES_MIN: Final = 5
 NEAREST_RATIO: Final = 0.8
-"""Lowe's test: a keypoint's match must be this much nearer than the second best."""
+"""Lowe's ratio test: a keypoint's best match must be nearer than this fraction of the second best's distance."""
 
 REFINING_SIDES: Final = {32: 10, 96: 6, 224: 3}
-"""The resolutions at which a placement is corrected, each with its greatest number of steps."""
+"""The resolutions at which a placement is refined, each with its maximum number of Gauss-Newton steps."""
 
 DISTINCT_FROM: Final = 0.004
 SETTLED_PIXELS: Final = 0.05
 STRETCH_MAX: Final = 2.5
-"""Greatest change of the aspect ratio."""
+"""Largest factor by which a placement may change the aspect ratio."""
 
 SHEAR_MAX: Final = 0.1
 SHARED_PIXELS_MIN: Final = 48
@@ -62,7 +62,7 @@ QUARTER_TURN: Final = np.array([[0.0, -1, 1], [1, 0, 0], [0, 0, 1]])
 
 
 def placements(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement]:
-    """Yield different placements at which the images may agree. Work is done only when more are asked for."""
+    """Lazily yield distinct affine transforms that may align the reference with the image."""
     found: list[Placement] = []
     for proposal in _proposals(image, reference):
         placement: Placement | None = proposal
@@ -86,7 +86,7 @@ def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement
 
 
 def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, side: int) -> Placement | None:
-    """Return the placement nearby at which the images agree best at one resolution; None if it is not plausible."""
+    """Refine an alignment at a resolution of `side` pixels. Return None if it is or becomes implausible."""
     if not _is_plausible(placement, image, reference):
         return None
     grid = SharedGrid(image.luma, reference.luma, placement, side)
@@ -102,7 +102,7 @@ def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, s
 
 
 def _orientations(luma: Array, box: tuple[int, int, int, int]) -> Iterator[tuple[Array, Placement]]:
-    """Yield a small copy of a part in its eight orientations, each with its placement in the image."""
+    """Yield a thumbnail of `box` in all eight rotations and reflections, each with its transform into the image."""
     (top, bottom, left, right), (height, width) = box, luma.shape
     part = luma[top:bottom, left:right]
     view = resized(part, 2 * CROP_SEARCH_SIDE / max(part.shape)).astype(np.float32)
@@ -118,14 +118,14 @@ def _orientations(luma: Array, box: tuple[int, int, int, int]) -> Iterator[tuple
 
 
 def _detail(luma: Array, width: int, height: int) -> Array:
-    """Return a small copy without its slow changes of brightness, which unrelated images share."""
+    """Return a band-pass filtered thumbnail. Unrelated images often share their low frequencies."""
     small = resized_to(luma, width, height).astype(np.float32)
     detail: Array = blurred(small, 0.8) - blurred(small, 4)
     return detail
 
 
 def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
-    """Yield the view that is most like all of the reference."""
+    """Yield the placement of the view that correlates best with the whole reference, if it correlates enough."""
     wanted = _detail(reference, THUMBNAIL_SIDE, THUMBNAIL_SIDE)
     scores = [
         cv2.matchTemplate(wanted, _detail(view, THUMBNAIL_SIDE, THUMBNAIL_SIDE), cv2.TM_CCOEFF_NORMED).item()
@@ -136,7 +136,7 @@ def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Itera
 
 
 def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
-    """Yield the two placements at which a view is most like a part of the reference."""
+    """Yield up to two placements at which a view correlates best with a crop of the reference."""
     small = resized(reference, CROP_SEARCH_SIDE / max(reference.shape))
     height, width = small.shape
     wanted = _detail(small, width, height)
@@ -154,18 +154,18 @@ def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterat
 
 
 def _keypoints(luma: Array, count: int) -> tuple[Array, Array | None, Placement]:
-    """Return SIFT keypoints, their descriptors, and the matrix from unit coordinates to theirs."""
+    """Return SIFT keypoints, their descriptors, and the matrix from unit coordinates to keypoint coordinates."""
     side = max(luma.shape)
     scaled = resized(luma, float(np.clip(side, *KEYPOINT_SIDES)) / side)
     detector = cv2.SIFT.create(nfeatures=count, contrastThreshold=0.01)
     points, descriptors = detector.detectAndCompute(scaled, None)
-    # Keypoints of equal strength, as in a pattern, are all returned.
+    # SIFT exceeds `count` when keypoints tie in strength, as in a regular pattern.
     kept = descriptors[: 2 * count] if len(points) >= KEYPOINT_MATCHES_MIN else None
     return np.array([point.pt for point in points], np.float32), kept, to_pixels(scaled)
 
 
 def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
-    """Yield the placements on which most keypoints agree: of the reference as it is, and mirrored."""
+    """Yield the placements that RANSAC fits to matching keypoints, for the reference and its mirror image."""
     targets, described, to_image = _keypoints(image, IMAGE_KEYPOINTS)
     if described is None:
         return
@@ -218,7 +218,7 @@ def _steepness(luma: Array) -> Array:
 
 
 def _is_plausible(placement: Placement, image: WorkingCopy, reference: WorkingCopy) -> bool:
-    """Tell whether scaling, turning and mirroring can give a placement."""
+    """Return whether a placement could result from scaling, rotating and mirroring, without much stretch or shear."""
     spans = extent(placement, image.size)
     if not np.isfinite(placement).all() or spans.min() < 4:
         return False

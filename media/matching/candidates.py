@@ -1,4 +1,4 @@
-"""Which of several nominated images an answer is about. The client and the node follow the same rules."""
+"""Chooses the best match among the candidates of a perceptual hash search, for both the client and the node."""
 
 from __future__ import annotations
 
@@ -8,30 +8,30 @@ from typing import Final, Protocol, TypeVar
 from .comparison import Comparison, Outcome
 
 NOMINATED_MAX: Final = 32
-"""Registrations that a search is asked for; several may be of one image."""
+"""Most registrations to request from a perceptual hash search. Several may be of the same image."""
 
 COMPARED_MAX: Final = 8
-"""Different images among them that are compared."""
+"""Most distinct candidate images to compare pixel by pixel."""
 
 
 class Nominated(Protocol):
-    """A registration whose perceptual hash is near."""
+    """A registration whose perceptual hash is close to that of the checked image."""
 
     @property
     def pixel_hash(self) -> bytes:
-        """Of the registered image."""
+        """The pixel hash of the registered image."""
 
     @property
     def height(self) -> int:
-        """Of the block that registers it."""
+        """The height of the block that contains the registration."""
 
 
 class Compared(Protocol):
-    """A nominated image after the comparison."""
+    """A candidate image whose pixels have been compared with the checked image, if they are available."""
 
     @property
     def comparison(self) -> Comparison | None:
-        """None when there is no reference image."""
+        """The result of the pixel comparison; None if the candidate's pixels are unavailable."""
 
 
 N = TypeVar("N", bound=Nominated)
@@ -39,10 +39,10 @@ C = TypeVar("C", bound=Compared)
 
 
 async def choose(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
-    """Return the oldest image that is the same, else the least changed, else the nearest without a reference image.
+    """Return the best candidate: the oldest identical one, else the least changed, else the nearest uncompared one.
 
-    `nominated` has the nearest first. `examine` compares one, and returns None to discard it. The oldest wins so that
-    nobody takes over the copies of an image by registering one of them.
+    `nominated` is sorted by distance. `examine` compares one candidate, or returns None to discard it. The
+    oldest is preferred so that nobody can claim the copies of an image by registering one of them.
     """
     distinct: dict[bytes, N] = {}
     for item in nominated:

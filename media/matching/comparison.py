@@ -1,8 +1,7 @@
-"""Compare an image with a registered one that a perceptual hash or a watermark has nominated.
+"""Compares an image with a registered one that was found by perceptual hash or watermark.
 
-Owns the three outcomes and the rules between them. What an outcome means for a verdict is for the caller to say.
-
-Source: ``docs/matching.md``.
+The outcome is `SAME`, `CHANGED` or `DIFFERENT`, and the thresholds between them are defined here.
+`media.verdict` interprets the outcome. Source: ``docs/matching.md``.
 """
 
 from __future__ import annotations
@@ -21,17 +20,17 @@ if TYPE_CHECKING:
     from .working_copy import Placement, WorkingCopy
 
 SCREENED_SIDE_PIXELS: Final = 96
-"""Longer side of a first, cheap comparison, which most wrong placements fail."""
+"""Longer side, in pixels, for a cheap first comparison that rejects most wrong alignments."""
 
 COMPARED_SIDE_PIXELS: Final = 448
-"""Longer side at which larger images are compared."""
+"""Longer side, in pixels, to which larger images are reduced for the full comparison."""
 
 SHOWN_SHARE_MIN: Final = 0.15
-"""Least part of the reference's area that a copy shows."""
+"""Smallest fraction of the reference's area that a copy must show."""
 
 MISMATCH_MAX: Final = 0.22
 MISMATCH_PER_CHANGED_SHARE: Final = 0.35
-"""The more has changed, the more exactly the rest must agree: parts of unrelated faces are roughly alike."""
+"""Lowers `MISMATCH_MAX` in proportion to the changed area, since small parts of unrelated faces are similar."""
 
 CHANGED_SHARE_MAX: Final = 0.5
 AGREEING_SHARE_MIN: Final = 0.25
@@ -39,10 +38,10 @@ REGIONS_MAX: Final = 16
 
 
 class Outcome(StrEnum):
-    """How two images relate, the closest relation first."""
+    """The outcome of comparing two images. Members are ordered from most to least similar."""
 
     SAME = "same"
-    """One image, perhaps cropped, scaled, mirrored, turned, framed, recoloured or re-encoded."""
+    """The same image, possibly cropped, scaled, mirrored, rotated, framed, recoloured or re-encoded."""
     CHANGED = "changed"
     """The same except for some regions: an edited copy, or another image with the same layout."""
     DIFFERENT = "different"
@@ -60,11 +59,11 @@ class Box:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Region:
-    """A place where the images differ."""
+    """An area in which two images differ, with its bounding box in each of them."""
 
     image: Box
     reference: Box
-    """Empty, at the nearest edge, for what the image shows beyond the reference."""
+    """The box in the reference. For content added outside the reference, an empty box at the nearest edge."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,17 +73,17 @@ class Comparison:
     outcome: Outcome
     image_size: tuple[int, int]
     reference_size: tuple[int, int]
-    """Width and height, to which the boxes refer."""
+    """The reference's width and height in pixels."""
     regions: tuple[Region, ...] = ()
-    """Of the outcome `CHANGED`, largest first."""
+    """The areas that differ, largest first. Empty unless the outcome is `CHANGED`."""
     changed_share: float = 1.0
-    """Of the area that both images show."""
+    """The fraction of the overlapping area that differs."""
     is_mirrored: bool = False
     rotation_degrees: float = 0.0
-    """Clockwise, after mirroring, from -180 to 180."""
+    """The image's clockwise rotation from the reference, after any mirroring, from -180 to 180."""
 
     def as_json(self) -> dict[str, Any]:
-        """Return the form that commands and the API answer with."""
+        """Return the comparison as a JSON object."""
         return {
             "outcome": self.outcome.value,
             "regions": [asdict(region) for region in self.regions],
@@ -129,9 +128,10 @@ def _compare(image: Pixels, reference: Pixels) -> Comparison:
 
 
 def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixels | None:
-    """Decode the file of a registered image; None when it is not the one with these hashes.
+    """Decode a registered image's file. Return None if it does not have the registered hashes.
 
-    Decoders of lossy formats may differ in the last bits of a pixel, so there the file hash decides.
+    Decoders of lossy formats may differ in the last bits of a pixel, so for those only the file hash is
+    checked.
     """
     if images.file_hash(data) != file_hash:
         return None
@@ -151,7 +151,7 @@ def compare_file(
 
 
 def _differences(image: WorkingCopy, reference: WorkingCopy, placement: Placement) -> Differences | None:
-    """Return how two images differ at a placement; None unless one can have been made from the other."""
+    """Return the differences between two aligned images; None if they are too large for one to be a copy."""
     from .differences import find_differences
     from .working_copy import SharedGrid
 

@@ -1,6 +1,6 @@
-"""Where two aligned images differ by more than re-encoding, scaling and a change of colours explain.
+"""Finds where two aligned images differ by more than re-encoding, scaling and recolouring can explain.
 
-The thresholds were chosen on other images than those that docs/matching.md reports on.
+The thresholds were tuned on different images from those that docs/matching.md reports on.
 """
 
 from __future__ import annotations
@@ -14,56 +14,56 @@ import numpy as np
 from .working_copy import Array, Overlay, blurred
 
 SMOOTHING: Final = 0.9
-"""Sigma of the blur under which the images are compared, in pixels of the grid."""
+"""Sigma, in pixels, of the Gaussian blur applied to both images before they are compared."""
 
 WINDOW: Final = 1.6
 """Sigma of the neighbourhood over which a difference is averaged."""
 
 LUMA_TOLERANCE: Final = 8.0
 CHROMA_TOLERANCE: Final = 14.0
-"""Levels, of 255, by which an area without contrast may differ."""
+"""The colour difference, in 8-bit levels, that is tolerated in a flat area."""
 
 CONTRAST_TOLERANCE: Final = 0.45
-"""Share of an area's own contrast that is added, since edges suffer most from compression and scaling."""
+"""Fraction of the local contrast that is added to the tolerance, since compression and scaling distort edges most."""
 
 TEXTURE_MIN: Final = 1.0
-"""Local contrast, in levels, from which an area says something about the image."""
+"""Lowest local contrast, in 8-bit levels, at which an area counts as textured."""
 
 CONTRAST_KEPT_MIN: Final = 0.25
 
 NOISE_LEVELS: Final = 1.5
-"""Detail fainter than this is lost in any re-encoding."""
+"""Amplitude, in 8-bit levels, below which detail is lost in any re-encoding."""
 
 TONE_KNEES: Final = (-0.7, -0.25, 0.25, 0.6)
-"""Where the fitted tone curve of a channel may bend, between black at -1 and white at 1."""
+"""The knots of the piecewise linear tone curve that is fitted to each channel; black is -1 and white is 1."""
 
 SHARPNESS_SIGMAS: Final = (0.5, 1.5, 2.5)
-"""Blurs whose fitted mix stands for any softening or sharpening."""
+"""Sigmas of the Gaussian blurs whose fitted combination models any softening or sharpening."""
 
 FITTED_PIXELS: Final = 2_048
 TO_LUMA_CHROMA: Final = np.array(
     [[0.299, 0.587, 0.114], [-0.169, -0.331, 0.5], [0.5, -0.419, -0.081]], np.float32
 )
-"""ITU-R BT.601."""
+"""The matrix from RGB to YCbCr, as in ITU-R BT.601."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Differences:
-    """What the comparison of an overlay found."""
+    """Where and how much two aligned images differ."""
 
     changed: Array
     """True where the images differ, on the overlay's grid."""
     changed_share: float
-    """Of the area that both show."""
+    """The fraction of the overlapping area that differs."""
     agreeing_share: float
-    """Of the area with texture, how much is unchanged."""
+    """The fraction of the textured area that is unchanged."""
     mismatch: float
-    """In the unchanged area, the detail that differs against all detail: 0 for a copy, about 1 for unrelated images."""
+    """The relative difference of fine detail in the unchanged area: 0 for a copy, about 1 for unrelated images."""
 
 
 def find_differences(overlay: Overlay) -> Differences:
-    """Compare the images of an overlay, whose samples are RGB."""
-    # The outermost pixels are mixed with a frame, or with nothing.
+    """Compare two aligned RGB images, tolerating global changes of colour and sharpness."""
+    # Ignore the border pixels, which are blended with a frame or with padding.
     shared = cv2.erode(overlay.shared.astype(np.uint8), np.ones((3, 3)), borderValue=(0,)).astype(bool)
     area = _Area(shared)
     original = area.mean(overlay.reference @ TO_LUMA_CHROMA[0], SMOOTHING)
@@ -114,7 +114,7 @@ class _Area:
 
 
 def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) -> Array:
-    """Return the smoothed reference with the tone curves, colour mix and sharpness that most of the image has."""
+    """Return the smoothed reference, adjusted by a robust fit to the image's tone curves, colours and sharpness."""
     colours = reference / 128 - 1
     bends = (np.maximum(0, colours - knee) for knee in TONE_KNEES)
     tones = [area.mean(item, SMOOTHING) for item in (colours, *bends)]
@@ -122,7 +122,7 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
     smoothed = tones[0] @ TO_LUMA_CHROMA[0]
     sharpness = [area.mean(luma, sigma) - smoothed for sigma in SHARPNESS_SIGMAS]
     terms = np.dstack([*tones, *sharpness, np.ones_like(luma)])
-    # Plain areas count less, or a white page would outvote the words on it.
+    # Flat areas get less weight; otherwise a white page would dominate the text on it.
     votes = (area.mask * np.minimum(contrast + 0.5, 25)).ravel().cumsum(dtype=np.float64)
     chosen = np.searchsorted(votes, (np.arange(FITTED_PIXELS) + 0.5) * votes[-1] / FITTED_PIXELS)
     known = terms.reshape(len(votes), -1)[chosen].astype(np.float64)
@@ -140,7 +140,7 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
 
 
 def _regions(excess: Array) -> Array:
-    """Return the areas that exceed the tolerance, with their fainter surroundings and the gaps between them."""
+    """Return the mask of changed areas: hysteresis thresholding of `excess`, with small gaps closed."""
     _, labels = cv2.connectedComponents((excess > 0.5).astype(np.uint8))
     changed = np.isin(labels, np.unique(labels[excess > 1])).astype(np.uint8)
     gap = max(excess.shape) // 64 * 2 + 1

@@ -1,4 +1,4 @@
-"""A small copy of an image whose file is not published, with which its author's own node confirms matches."""
+"""Creates and compares references: thumbnails of unpublished images, with which the author's node confirms matches."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from .comparison import Comparison, Outcome, compare
 
 REFERENCE_SIDE_PIXELS: Final = 256
 REFERENCE_BYTES_MAX: Final = 2**17
-"""Noise of that size takes half as much."""
+"""Largest accepted reference file. Even pure noise compresses to half of this."""
 _QUALITY: Final = 85
 
 
 def make_reference(pixels: Pixels) -> bytes:
-    """Return a JPEG file without metadata, of at most `REFERENCE_SIDE_PIXELS` a side."""
+    """Return a JPEG thumbnail without metadata, of at most `REFERENCE_SIDE_PIXELS` a side."""
     from PIL import Image
 
     image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
@@ -27,10 +27,10 @@ def make_reference(pixels: Pixels) -> bytes:
 
 
 def compare_with_reference(image: Pixels, reference: bytes) -> Comparison | None:
-    """Compare an image with a reference; None when that is damaged.
+    """Compare an image with the thumbnail of an unpublished one. Return None if the thumbnail is damaged.
 
-    The result does not say where or how much they differ: with that, whoever has a part of the image could find the
-    rest by trial.
+    The result omits where and how much they differ. Otherwise an attacker who has part of the image could
+    reconstruct the rest by trial and error.
     """
     try:
         found = compare(image, decode_image(reference))

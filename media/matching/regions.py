@@ -1,4 +1,4 @@
-"""The rectangles in which an image differs from a reference, as corners in the unit coordinates of both."""
+"""Computes the rectangles in which an image differs from a reference, in the unit coordinates (0 to 1) of each."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ import numpy as np
 from .working_copy import Array, Placement, WorkingCopy, to_pixels
 
 ADDED_SHARE_MIN: Final = 0.08
-"""Less of an image than this beyond the reference is an edge, whatever it shows."""
+"""Content outside the reference is ignored if it covers less than this fraction of the image."""
 
 PLAIN_SHARE_MIN: Final = 0.5
-"""A frame or a page has at least this share of its pixels in its two most common tones."""
+"""A surround counts as a plain frame or page if this fraction of its pixels has one of its two commonest tones."""
 
 TONE_LEVELS: Final = 9
 
 
 def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array, Array]]:
-    """Yield each connected area of a mask over the reference: in the image, and in the reference."""
+    """Yield the bounding corners of each connected area of the `changed` mask, in the image and in the reference."""
     height, width = changed.shape
     for left, top, across, down, _ in cv2.connectedComponentsWithStats(changed.astype(np.uint8))[2][
         1:
@@ -30,9 +30,9 @@ def changed_areas(changed: Array, placement: Placement) -> Iterator[tuple[Array,
 
 
 def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Array, Array]]:
-    """Yield the sides on which the image goes on beyond the reference, unless that is a frame or a page.
+    """Yield the strips in which the image extends beyond the reference, unless they are a plain frame or page.
 
-    A photograph is not the same as a registered image that is only a part of it.
+    This keeps a photograph from counting as identical to a registered image that is only a part of it.
     """
     luma = image.luma
     placed = placement @ _corners(0, 0, 1, 1)
@@ -50,7 +50,7 @@ def added_areas(image: WorkingCopy, placement: Placement) -> Iterator[tuple[Arra
 
 
 def bounds(corners: Array, size: tuple[int, int]) -> tuple[int, int, int, int]:
-    """Return left, top, right and bottom of the pixels that corners enclose in an image of some size."""
+    """Return the pixel bounding box (left, top, right, bottom) of unit-coordinate corners in an image of `size`."""
     points = np.rint(corners[:2].clip(0, 1).T * size).astype(int)
     (left, top), (right, bottom) = points.min(axis=0).tolist(), points.max(axis=0).tolist()
     return left, top, right, bottom

@@ -1,7 +1,7 @@
-"""Bounded copies of two images, and their overlap on one grid of pixels.
+"""Reduces two images to a bounded size, and resamples them onto one pixel grid for comparison.
 
-A placement is a 3 x 3 affine matrix from the reference to the image. It maps unit coordinates, in which either image
-reaches from (0, 0) to (1, 1), so it is valid at every resolution.
+A placement is a 3 x 3 affine matrix from the reference to the image. It maps unit coordinates, in which
+either image reaches from (0, 0) to (1, 1), so it is valid at every resolution.
 """
 
 from __future__ import annotations
@@ -33,25 +33,25 @@ class WorkingCopy:
 
     @classmethod
     def of(cls, pixels: Pixels) -> Self:
-        """Reduce decoded pixels."""
+        """Convert decoded pixels to RGB and greyscale arrays, scaled down if they are too large."""
         samples = np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3)
         rgb = resized(samples, min(1.0, WORKING_SIDE_PIXELS / max(pixels.width, pixels.height)))
         return cls(rgb=rgb, luma=cv2.cvtColor(rgb, cv2.COLOR_RGB2GRAY))
 
     @property
     def size(self) -> Array:
-        """Width and height."""
+        """The image's width and height in pixels."""
         return np.array(self.luma.shape[::-1], np.float64)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Overlay:
-    """Both images on a grid that covers the reference, as float32."""
+    """An image and a reference, aligned on the reference's pixel grid, as float32 arrays."""
 
     image: Array
     reference: Array
     shared: Array
-    """True where the image shows the reference."""
+    """A mask that is True where the image covers the reference."""
 
 
 def resized(samples: Array, scale: float) -> Array:
@@ -70,24 +70,23 @@ def resized_to(samples: Array, width: int, height: int) -> Array:
 
 
 def blurred(samples: Array, sigma: float) -> Array:
-    """Return an image under a Gaussian blur."""
     return cv2.GaussianBlur(samples, (0, 0), sigma)
 
 
 def to_pixels(samples: Array) -> Placement:
-    """Return the matrix from unit coordinates to those of an array, where the first pixel's centre is (0, 0)."""
+    """Return the matrix from unit coordinates to the array's pixel coordinates; the first pixel's centre is (0, 0)."""
     height, width = samples.shape[:2]
     return np.array([[width, 0, -0.5], [0, height, -0.5], [0, 0, 1]], np.float64)
 
 
 def extent(placement: Placement, image_size: Array) -> Array:
-    """Return how many pixels of the image the width and the height of the reference take."""
+    """Return the width and height of the placed reference, measured in the image's pixels."""
     lengths: Array = np.linalg.norm(placement[:2, :2] * image_size[:, None], axis=0)
     return lengths
 
 
 class SharedGrid:
-    """Two images at the resolution of the coarser one, or at `side_max` pixels a side if that is less."""
+    """Resamples two images to a common resolution: that of the coarser one, and at most `side_max` pixels a side."""
 
     def __init__(self, image: Array, reference: Array, placement: Placement, side_max: int) -> None:
         image_size, size = np.array(image.shape[1::-1]), np.array(reference.shape[1::-1])
@@ -101,7 +100,7 @@ class SharedGrid:
         self._image = resized_to(image, *reduced).astype(np.float32)
 
     def overlay(self, placement: Placement) -> Overlay:
-        """Lay the image over the reference."""
+        """Warp the image onto the reference's grid according to `placement`."""
         matrix = (to_pixels(self._image) @ placement @ np.linalg.inv(to_pixels(self._reference)))[:2]
         height, width = self._reference.shape[:2]
         inverse = cv2.WARP_INVERSE_MAP

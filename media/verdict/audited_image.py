@@ -1,4 +1,4 @@
-"""The image that is checked: its hashes, its watermark and the query transforms of its perceptual hash."""
+"""Decodes and hashes an image that is to be audited or checked, and reads its watermark and manifests."""
 
 from __future__ import annotations
 
@@ -15,38 +15,41 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AuditedImage:
-    """What is known of a file in hand."""
+    """A decoded image file with the hashes by which it is looked up. `look` is its perceptual hash."""
 
     path: str
-    """Or another name, of an image that came as bytes."""
+    """The file's path, or a display name if the image was passed as bytes."""
     file_hash: bytes
     pixel_hash: bytes | None
     """None for an image that cannot be registered."""
     look: bytes
     note: str | None
-    """Why it has no pixel hash."""
+    """Why the image has no pixel hash; None if it has one."""
     is_lossy: bool = False
-    """Whether another decoder or an earlier release may find other pixels, so that the file hash decides."""
+    """Whether other decoders or earlier releases may produce different pixels, so the file hash is searched too."""
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     data: bytes = field(default=b"", repr=False, compare=False)
-    """The pixels and the file are held until the audit is over."""
+    """The file's bytes. `without_pixels` drops them, and `pixels`, after the audit."""
     shown: bytes | None = None
-    """Its look in viewers, where they may turn what is registered as it is stored."""
+    """The perceptual hash of the image as displayed, if viewers may rotate its stored pixels."""
 
     @property
     def digest(self) -> bytes:
-        """The hash to look for first."""
+        """The hash to look up first: the pixel hash if there is one, else the file hash."""
         return self.pixel_hash or self.file_hash
 
     @property
     def subject(self) -> Subject:
-        """What evidence has to be about."""
+        """The hashes that a registration's evidence must match."""
         from ...consensus.audit.proofs import Subject
 
         return Subject(pixel_hash=self.pixel_hash, file_hash=self.file_hash)
 
     def readings(self) -> tuple[Reading, ...]:
-        """Return its look, and its looks with common changes undone; none of them when it has no structure."""
+        """Return the perceptual hashes to search for: the image's own, and those of its query transforms.
+
+        An image without structure, such as a flat one, yields none.
+        """
         from ..pixels.perceptual import is_telling
         from ..pixels.query_transforms import Change, Reading, read_again
 
@@ -55,7 +58,7 @@ class AuditedImage:
         return (Reading(change=Change.NONE, look=self.look),) if is_telling(self.look) else ()
 
     def read_watermark(self, trustmarks: TrustMarkReader | None = None) -> Watermark | None:
-        """Return facechain's watermark, else a TrustMark if there is a reader for those. This blocks."""
+        """Return facechain's watermark or, if `trustmarks` is given, a TrustMark. Slow: call it in a thread."""
         from ..watermark.reading import read, read_in_file
         from .lookup import Watermark
 
@@ -69,18 +72,18 @@ class AuditedImage:
 
     @property
     def may_have_watermark(self) -> bool:
-        """Whether it is large enough to be searched for one."""
+        """Whether the image is large enough to carry a readable watermark."""
         from ..watermark.reading import READABLE_SIDE
 
         return self.pixels is not None and min(self.pixels.width, self.pixels.height) >= READABLE_SIDE
 
     @property
     def manifests(self) -> list[str]:
-        """The labels of its C2PA manifests."""
+        """The labels of the file's C2PA manifests, oldest first."""
         return _manifests(self.data)
 
     def has_manifest_of(self, reference: bytes | None, registered_hash: bytes) -> bool:
-        """Tell whether it carries the newest manifest of a registered file, as its own or as an earlier one."""
+        """Return whether this file contains the newest C2PA manifest of the registered file `reference`."""
         from ..pixels.image import file_hash
 
         if reference is None or file_hash(reference) != registered_hash:
@@ -88,12 +91,12 @@ class AuditedImage:
         return any(label in self.manifests for label in _manifests(reference)[-1:])
 
     def without_pixels(self) -> AuditedImage:
-        """Return what an answer needs, which takes little memory."""
+        """Return a copy without the pixels and the file's bytes, to save memory."""
         return replace(self, pixels=None, data=b"")
 
 
 def examine_image(data: bytes, name: str) -> AuditedImage:
-    """Decode and hash an image file; ImageRejected when it is none, is damaged or is beyond the limits."""
+    """Decode and hash an image file. Raise ImageRejected if it is not an image, is damaged or is too large."""
     from ..pixels.image import ImageRejected, decode_for_look, decode_image
     from ..pixels.perceptual import perceptual_hash
 
@@ -109,7 +112,7 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
 
 
 def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
-    """Describe a file that has been decoded."""
+    """Build an `AuditedImage` from a file and its decoded pixels. With a `note`, it gets no pixel hash."""
     from ..pixels.image import file_hash, is_known_by_file, pixel_hash
     from ..pixels.query_transforms import look_as_shown
 

@@ -1,4 +1,4 @@
-"""What a file's C2PA manifest and its unsigned metadata mean for the verdict."""
+"""Evaluates the two detection signals in the file itself: its C2PA manifest and its unsigned metadata."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SYNTHETIC: Final[Mapping[str, str]] = MappingProxyType(
         "compositeSynthetic": "partly synthetic",
     }
 )
-"""IPTC's Digital Source Types of images that are synthetic, wholly or in part, in words."""
+"""The IPTC Digital Source Types that mean wholly or partly synthetic, each with its wording for users."""
 
 _NONE: Final = "none; most platforms and every screenshot remove it"
 _WITHOUT_MANIFEST: Final = {
@@ -36,7 +36,7 @@ _CERTIFICATES: Final = {
 
 
 def check_manifest(manifest: ManifestFacts) -> SignalResult:
-    """Return what the manifests of a file state about its origin, and how far their signatures back that."""
+    """Return the manifest signal: the origin that the C2PA manifests state, with a confidence from their signatures."""
     active, step = manifest.active, manifest.origin_step
     if active is None:
         text = _WITHOUT_MANIFEST.get(manifest.presence, _NONE)
@@ -70,7 +70,7 @@ def check_manifest(manifest: ManifestFacts) -> SignalResult:
 
 
 def check_metadata(file: FileFacts) -> SignalResult:
-    """Return what IPTC's field and the labels of generators state. Neither is signed."""
+    """Return the metadata signal, from the IPTC source type and the labels of generator tools. Neither is signed."""
     source, tools = file.source_field, listed([label.tool for label in file.labels])
     if not source and not tools:
         return SignalResult(layer=Signal.FIELD, finding=Finding.NOT_FOUND, text=_NONE)
@@ -97,7 +97,7 @@ def check_metadata(file: FileFacts) -> SignalResult:
 
 
 def _without_origin(manifest: ManifestFacts, active: Step) -> SignalResult:
-    """Return the result of a manifest that names no source type. That its signature is broken is still news."""
+    """Return the signal for a manifest that states no origin. A broken signature is still reported."""
     who, caveat = _signer(active), _caveat(manifest)
     text = f"{who} signed it without saying how it was made; {caveat or 'it is unchanged since'}"
     changed = f"was changed after {who} signed it{on_date(active.time)}"
@@ -120,7 +120,7 @@ def _confidence(manifest: ManifestFacts) -> Confidence:
 
 
 def _signer(step: Step) -> str:
-    """Return who signed. Anybody can put any name into a certificate of their own."""
+    """Return the signer's name, marked as self-declared unless the certificate is trusted and the signature valid."""
     name = step.signer or step.organisation
     if not name:
         return "an unknown signer"
@@ -130,7 +130,7 @@ def _signer(step: Step) -> str:
 
 
 def _caveat(manifest: ManifestFacts) -> str:
-    """Return what weakens a manifest besides an unknown signer; nothing if all its checks pass."""
+    """Return a phrase that says why a manifest is less reliable, or "". An untrusted signer is reported elsewhere."""
     active = manifest.steps[0]
     step = manifest.origin_step or active
     if not manifest.is_checked:

@@ -1,7 +1,7 @@
-"""The search for one image in a registry: by its hashes, then by its watermark and its perceptual hash.
+"""Searches a registry for one image: by its exact hashes, then by its watermark and its perceptual hash.
 
-A watermark or a perceptual hash only nominates a candidate; the comparison of the pixels decides. The client and the node
-each implement `Registry`, so both take the same steps and reach the same judgement.
+A watermark or a perceptual hash only suggests a candidate, and a comparison of the pixels decides. The client
+and the node each implement `Registry`, so both take the same steps and reach the same result.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ...consensus.audit.provenance import Story
 
 NAMED_COMPARED_MAX: Final = 4
-"""Images that are compared when several were registered under one watermark, the oldest first."""
+"""Most images to compare when several are registered under one watermark. The oldest are compared first."""
 
 INCOMPLETE: Final = Reason(
     cause=Cause.SEARCH_INCOMPLETE,
@@ -45,29 +45,33 @@ class Watermark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidate:
-    """A registered image that the image in hand may be a copy of."""
+    """A registered image that the checked image may be a copy of."""
 
     pixel_hash: bytes
     file_hash: bytes
     comparison: Comparison | None = None
     """None if the registry has no reference image to compare with."""
     distance: int | None = None
-    """Bits in which the perceptual hashes differ; None if only the watermark nominated it."""
+    """The Hamming distance between the perceptual hashes; None if the candidate was found only by the watermark."""
     threshold: int | None = None
     change: str = ""
     """The query transform under which the hashes matched, such as `mirrored`."""
     has_watermark: bool = False
     has_manifest: bool = False
-    """Whether the image in hand carries this registration's watermark, and its manifest."""
+    """Whether the checked image carries the C2PA manifest of this candidate's file."""
 
     @property
     def outcome(self) -> Outcome | None:
-        """The outcome of the comparison, if there was one."""
+        """The outcome of the pixel comparison; None if the images were not compared."""
         return None if self.comparison is None else self.comparison.outcome
 
     @property
     def is_confirmed(self) -> bool:
-        """Whether the image is a copy. Regions that differ may be an edit, or another image on the same backdrop."""
+        """Whether the checked image is confirmed to be a copy of this candidate.
+
+        If some regions differ, it could be another image on the same backdrop, so the candidate's watermark
+        or manifest is required as well.
+        """
         if self.outcome is Outcome.CHANGED:
             return self.has_watermark or self.has_manifest
         return self.outcome is Outcome.SAME
@@ -85,20 +89,20 @@ class VisualSearch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Lookup:
-    """What a registry knows of an image."""
+    """The result of searching a registry for an image."""
 
     judgement: Judgement
-    """Its claims are those of the image itself, or of `match`."""
+    """The audit result for the registrations of the image itself or, if there is a `match`, of that image."""
     match: Candidate | None = None
-    """The registered image that it is a copy of, or resembles; None if it is registered itself, or nothing matches."""
+    """The registered image that this one copies or resembles. None if it is registered itself or matches nothing."""
     watermark: Watermark | None = None
     named: Candidate | None = None
-    """The registered image that the watermark names."""
+    """The registered image that the watermark refers to."""
     visual: VisualSearch = VisualSearch()
 
     @property
     def provenance(self) -> Story | None:
-        """The proven facts of the registration that decides."""
+        """The verified provenance of the primary registration; None if there is none."""
         return None if self.judgement.primary is None else self.judgement.primary.story
 
     def match_json(self) -> dict[str, Any] | None:
@@ -122,46 +126,46 @@ class Lookup:
 
 
 class Registry(Protocol):
-    """A chain, and the one image that is looked up in it."""
+    """Access to a chain's registrations, bound to the one image that is being looked up."""
 
     @property
     def network_id(self) -> bytes | None:
-        """The network that the caller trusts, if it may differ from the registry's."""
+        """The id of the network that the caller trusts; None if there is none, or a node searches its own chain."""
         ...
 
     async def judge_exact(self) -> Judgement:
-        """Judge the registrations of these very pixels or bytes."""
+        """Audit the registrations that match the image's pixel hash or file hash exactly."""
         ...
 
     async def judge_original(self, candidate: Candidate) -> Judgement:
-        """Judge the registrations of a candidate."""
+        """Audit the registrations of a candidate original."""
         ...
 
     async def read_watermark(self) -> Watermark | None:
-        """Return the image's watermark."""
+        """Return the image's watermark; None if none is found."""
         ...
 
     async def named_by(self, code: bytes) -> Sequence[Candidate]:
-        """Return the images that were registered under a watermark, oldest first and not yet compared."""
+        """Return the images that were registered under a watermark code, oldest first and not yet compared."""
         ...
 
     async def search_visually(self) -> VisualSearch:
-        """Return the best of the images that the perceptual hash nominates, already compared."""
+        """Search by perceptual hash, compare the candidates with the image, and return the best match."""
         ...
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
-        """Compare the image with a candidate; None without a reference image."""
+        """Compare the image's pixels with a candidate's. Return None if the candidate's pixels are unavailable."""
         ...
 
     async def has_manifest_of(self, candidate: Candidate) -> bool:
-        """Tell whether the image carries the C2PA manifest of the candidate's file."""
+        """Return whether the image carries the C2PA manifest of the candidate's file."""
         ...
 
 
 async def look_up(registry: Registry, *, always_read_watermark: bool = False) -> Lookup:
-    """Find an image, or the registered image that it is a copy of.
+    """Find an image's registration, or the registered image that it is a copy of.
 
-    Reading a watermark is slow, so that of a registered image is read only on request.
+    Reading a watermark is slow, so after an exact match it is read only with `always_read_watermark`.
     """
     exact = await registry.judge_exact()
     watermark = await registry.read_watermark() if always_read_watermark or not exact.claims else None
@@ -195,7 +199,7 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
 async def _closest_named(
     registry: Registry, named: Sequence[Candidate], similar: Candidate | None
 ) -> Candidate | None:
-    """Return the best of the images that a watermark names. Anybody can register another image under its number."""
+    """Return the best match among the images registered under a watermark code. Anyone can reuse a code."""
     oldest: dict[bytes, Candidate] = {}
     for item in named:
         oldest.setdefault(item.pixel_hash, item)
@@ -231,7 +235,7 @@ def _rank(candidate: Candidate) -> tuple[bool, ...]:
 
 
 def _is_proven(candidate: Candidate, original: Judgement) -> bool:
-    """Tell whether the evidence shows that the very file which was compared is registered."""
+    """Return whether the evidence proves that the exact file that was compared is registered."""
     files = {claim.story.record.file_hash for claim in original.claims if claim.story is not None}
     return original.result is not Result.FAILED and candidate.file_hash in files
 
@@ -246,7 +250,7 @@ def _how_found(candidate: Candidate) -> str:
 
 
 def _with_other_watermark(found: Lookup) -> Lookup:
-    """Add the note that the watermark belongs to a different image, if it does."""
+    """Add a caution to the result if the image's watermark refers to a different image."""
     if found.named is None or found.named.outcome is not Outcome.DIFFERENT:
         return found
     judgement = found.judgement

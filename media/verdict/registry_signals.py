@@ -1,4 +1,4 @@
-"""What a look-up means for the three signals that need a registry: watermark, exact pixels and visual match."""
+"""Turns a registry lookup into the three signals that depend on it: watermark, exact match and visual match."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _NO_ANCHOR: Final = "; you have no trust anchor for that registry"
 
 
 def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
-    """Return the results of the exact pixels and of the visual match."""
+    """Return the exact-match signal and the visual-match signal for a lookup."""
     judgement, match, provenance = lookup.judgement, lookup.match, lookup.provenance
     pixels, visual = registry_results(judgement.result, judgement.headline, is_alike=match is not None)
     if provenance is None:
@@ -56,7 +56,7 @@ def check_registry(lookup: Lookup) -> tuple[SignalResult, SignalResult]:
 
 
 def check_watermark(lookup: Lookup) -> SignalResult:
-    """Return the result of the watermark, which counts only for the image that it names."""
+    """Return the watermark signal. A watermark counts only if it refers to the registration that was matched."""
     watermark, named, match, provenance = lookup.watermark, lookup.named, lookup.match, lookup.provenance
     if watermark is None or named is None:
         return unregistered_watermark(watermark)
@@ -74,14 +74,17 @@ def check_watermark(lookup: Lookup) -> SignalResult:
 
 
 def unregistered_watermark(watermark: Watermark | None) -> SignalResult:
-    """Return the result for no watermark, or for one that leads to no registration."""
+    """Return the watermark signal for an image whose watermark is absent or refers to no registration."""
     if watermark is not None and watermark.is_trustmark:
         return unknown_trustmark(watermark.code)
     return watermark_result(None if watermark is None else watermark.code)
 
 
 def watermark_result(code: bytes | None, registration: str = "", *, is_exact: bool = False) -> SignalResult:
-    """Return the result for a watermark and the registration that it names; `is_exact`: that has these very pixels."""
+    """Return the signal for a watermark code. `registration` describes the registration that it refers to.
+
+    `is_exact` means that the registered pixels are identical to the image's.
+    """
     if code is None:
         text = "none found; small images have none, and heavy edits remove it"
         return SignalResult(layer=Signal.WATERMARK, finding=Finding.NOT_FOUND, text=text)
@@ -101,7 +104,7 @@ def watermark_result(code: bytes | None, registration: str = "", *, is_exact: bo
 
 
 def unknown_trustmark(code: bytes) -> SignalResult:
-    """Return the result for a TrustMark that leads to no registration. It shows nothing, since cameras add them too."""
+    """Return the signal for a TrustMark that refers to no registration. It proves nothing: photographs have them too."""
     text = (
         f"a TrustMark ({code.hex()}) that names no registration known here; photographs have such marks, too"
     )
@@ -109,7 +112,10 @@ def unknown_trustmark(code: bytes) -> SignalResult:
 
 
 def registry_results(result: Result, headline: str, *, is_alike: bool) -> tuple[SignalResult, SignalResult]:
-    """Return an audit's result as those of exact pixels and visual match; `is_alike`: it is about the latter."""
+    """Convert an audit result into the exact-match and visual-match signals.
+
+    `is_alike` means that the audit found a visual match and not the image itself.
+    """
     finding = _FINDINGS[result]
     if is_alike:
         finding = Finding.ALTERED if finding is Finding.CANNOT_TELL else finding
@@ -133,7 +139,7 @@ def registry_results(result: Result, headline: str, *, is_alike: bool) -> tuple[
 
 
 def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
-    """Return the results of exact pixels and visual match when no registry was asked."""
+    """Return the exact-match and visual-match signals for an image that was not looked up in a registry."""
     headline = "No mark was found in the file, but the image could not be looked up in a registry."
     text = f"not looked up: {why}"
     return (
@@ -143,7 +149,7 @@ def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
 
 
 def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
-    """Return the result for a watermark that names another image than the one that the answer is about."""
+    """Return the signal for a watermark that refers to a different image than the one that was matched."""
     carries = "carries the watermark of another image"
     if named.outcome is Outcome.DIFFERENT:
         carries += ", which it does not match"
@@ -157,7 +163,7 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
 
 
 def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenance: Story) -> SignalResult:
-    """Complete the result of a signal that led to the match."""
+    """Add the headline, note and confirmation state of a match to the signal that found it."""
     if (
         not (match.is_confirmed or lookup.visual.is_complete)
         and lookup.judgement.result is Result.CANNOT_TELL
@@ -193,11 +199,11 @@ def _describe_copy(lookup: Lookup, match: Candidate, provenance: Story) -> str:
 
 
 def _doubt(lookup: Lookup, match: Candidate) -> str:
-    """Return why a match is not confirmed."""
+    """Return the clause that explains why a match is not confirmed."""
     if match.comparison is None:
         doubt = " and carries its watermark" if match.has_watermark else ""
         doubt += ", but that image is not available for comparison"
-    elif not match.comparison.regions:  # a comparison with a reference names none
+    elif not match.comparison.regions:  # comparisons with an unpublished image omit the regions
         doubt = ", but it differs in places and may be another image"
     else:
         count = len(match.comparison.regions)
@@ -218,7 +224,7 @@ def _was_registered(lookup: Lookup, provenance: Story) -> str:
 
 
 def _objections_to_other(lookup: Lookup, provenance: Story) -> str:
-    """Return what speaks against an image that this one only resembles."""
+    """Return a clause with the objections to a registration that the checked image only resembles."""
     if _is_valid(lookup):
         return _caveats(lookup)
     return f"; that one was registered as {provenance.claimed_as}, but {_objections(lookup)}{_anchor(lookup)}"
@@ -230,7 +236,7 @@ def _caveats(lookup: Lookup) -> str:
 
 
 def _objections(lookup: Lookup) -> str:
-    """Return the objections to the registration, without those to the search."""
+    """Return the objections to the registration as text, omitting those that concern only the search."""
     return objections([reason for reason in lookup.judgement.reasons if reason.cause not in _OF_THE_SEARCH])
 
 

@@ -1,4 +1,4 @@
-"""The functions by which commit a9bab1c checked a file, for programs that call them. New code uses `rules.make_verdict`."""
+"""Detection functions of release a9bab1c, kept for compatibility. New code uses `rules.make_verdict`."""
 
 from __future__ import annotations
 
@@ -14,25 +14,28 @@ from .results import SignalResult
 
 
 def hear_marks(data: bytes, *, roots: bytes = b"") -> tuple[SignalResult, SignalResult]:
-    """Return the results of a file's manifest and of its unsigned metadata."""
+    """Return the detection signals for a file's C2PA manifest and for its unsigned metadata."""
     file = read_facts(data, trust=TrustLists(signers=roots))
     return check_manifest(file.manifest), check_metadata(file)
 
 
 def hear_field(data: bytes) -> SignalResult:
-    """Return the result of a file's unsigned metadata."""
+    """Return the detection signal for a file's unsigned metadata."""
     return check_metadata(read_facts(data))
 
 
 def hear_unchecked(data: bytes) -> SignalResult:
-    """Return the result of a file's manifest as if its signature had not been checked."""
+    """Return the detection signal for a file's C2PA manifest, treating its signature as unchecked."""
     manifest = read_manifest_facts(data)
     state = "unchecked" if manifest.steps else manifest.presence.value
     return hear_manifest(state, signer="", sources=manifest.sources)
 
 
 def hear_manifest(state: str, *, signer: str, sources: Sequence[str]) -> SignalResult:
-    """Return the result of a manifest that is `trusted`, `valid`, `invalid`, `unchecked`, `elsewhere` or `damaged`."""
+    """Return the detection signal for a C2PA manifest in the given validation state.
+
+    `state` is `trusted`, `valid`, `invalid`, `unchecked`, `elsewhere` or `damaged`.
+    """
     if state not in {"trusted", "valid", "invalid", "unchecked"}:
         return check_manifest(ManifestFacts(presence=Presence(state or "none")))
     is_valid = None if state == "unchecked" else state != "invalid"

@@ -1,4 +1,4 @@
-"""The result of each signal, and the verdict that they come to."""
+"""The result types of detection: `SignalResult` for each signal, and `Detection` for the overall verdict."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Signal(StrEnum):
-    """The five things that are checked. The values are those of the JSON answer."""
+    """The five checks that detection combines. The values appear in the JSON output; `LOOK` is the visual match."""
 
     MANIFEST = "signed manifest"
     FIELD = "metadata field"
@@ -26,7 +26,7 @@ class Signal(StrEnum):
 
     @property
     def label(self) -> str:
-        """Its name for people."""
+        """The signal's name as shown to users."""
         return _LABELS[self]
 
 
@@ -36,9 +36,9 @@ class Finding(StrEnum):
     WITHDRAWN = "withdrawn"
     """Registered as AI-generated, but the image or what it was made with was withdrawn, or its key is disputed."""
     MARKED = "marked"
-    """Somebody states that this very image is AI-generated."""
+    """A registration or a mark states that this exact image is AI-generated."""
     ALTERED = "altered"
-    """A copy of such an image, or one that resembles it, or one that no longer matches its signed manifest."""
+    """The image copies or resembles an AI-generated one, or no longer matches its signed manifest."""
     UNVOUCHED = "unvouched"
     """Registered on a chain for which the caller has no trust anchor."""
     OTHERWISE = "says-otherwise"
@@ -54,14 +54,14 @@ class Finding(StrEnum):
 
 
 class Confidence(StrEnum):
-    """How far a result can be relied on, the highest first."""
+    """How reliable a detection result is. Members are ordered from highest to lowest."""
 
     HIGH = "high"
     """A signature or proof that leads to a trust anchor."""
     MEDIUM = "medium"
-    """Seldom wrong, but it can be imitated, or its signer is unknown."""
+    """Evidence that is seldom wrong, but can be imitated or has an unknown signer."""
     LOW = "low"
-    """Anybody can write it."""
+    """Evidence that anyone can forge, such as unsigned metadata."""
 
 
 _LABELS: Final = {
@@ -84,22 +84,22 @@ _EXIT_CODES: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignalResult:
-    """What one signal shows. The texts may hold names from the file or the chain, so escape them."""
+    """The result of one detection signal, `layer`. Its texts may quote the file or the chain, so escape them."""
 
     layer: Signal
     finding: Finding
     text: str
     """A phrase for the table of signals."""
     sure: Confidence | None = None
-    """None if the signal found nothing."""
+    """The confidence of the finding; None if the signal found nothing."""
     headline: str = ""
-    """The sentence that heads the answer if this signal decides."""
+    """The verdict's headline, if this signal decides the verdict."""
     note: str = ""
-    """The sentence that is added if another signal overrules this one."""
+    """The sentence that is added to the verdict's notes if another signal overrules this one."""
     warning: str = ""
-    """A clause that opens the headline if another signal decides and finds no mark."""
+    """A clause that is put before the headline if another signal decides the verdict and finds no mark."""
     confirmed: bool | None = None
-    """Whether a comparison shows that the image is a copy; None if the signal is about this very image."""
+    """Whether a comparison confirms that the image is a copy; None if the signal involves no second image."""
     is_camera: bool = False
     """The signal states that a camera took the image."""
 
@@ -113,18 +113,18 @@ class RegisteredImage:
     author: bytes
     author_name: str | None
     time_ms: int
-    """Of its block."""
+    """The timestamp of the block that contains the registration, in Unix milliseconds."""
     model: str | None
     batch: bytes
     record: int
     height: int
     is_public: bool
     result: Result
-    """What an audit of that image answers."""
+    """The audit result of the registered image."""
 
     @classmethod
     def of(cls, provenance: Story, result: Result) -> Self:
-        """Take the facts from verified evidence."""
+        """Build the summary from a registration's verified provenance."""
         return cls(
             pixel_hash=provenance.record.pixel_hash,
             file_hash=provenance.record.file_hash,
@@ -140,7 +140,7 @@ class RegisteredImage:
         )
 
     def as_json(self) -> dict[str, Any]:
-        """Return the same for programs."""
+        """Return the registration as a JSON object."""
         return {
             "result": self.result.value,
             "pixel_hash": self.pixel_hash.hex(),
@@ -158,7 +158,7 @@ class RegisteredImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detection:
-    """The verdict on an image."""
+    """The verdict on whether an image is AI-generated. `layers` holds the result of each signal."""
 
     finding: Finding
     sure: Confidence | None
@@ -169,13 +169,13 @@ class Detection:
     confirmed: bool | None = None
     """Whether a comparison shows that the image is a copy; None unless the verdict depends on that."""
     notes: tuple[str, ...] = ()
-    """What else was found, a sentence each."""
+    """Further findings, one sentence each."""
     not_checked: tuple[str, ...] = ()
-    """What could not be checked, a sentence each."""
+    """The checks that could not be made, one sentence each."""
     registration: RegisteredImage | None = None
     file: FileFacts | None = None
     lookup: Lookup | None = None
-    """None if no registry was asked."""
+    """The result of the registry search; None if no registry was searched."""
 
     @property
     def match(self) -> Candidate | None:
@@ -183,7 +183,7 @@ class Detection:
         return None if self.lookup is None else self.lookup.match
 
     def as_json(self) -> dict[str, Any]:
-        """Return the same for programs."""
+        """Return the verdict as the JSON object of `facechain detect --json` and `POST /v1/detect`."""
         return {
             "result": self.finding.value,
             "sure": self.sure,

@@ -1,4 +1,4 @@
-"""The verdict: which signal decides when they disagree. ``docs/detect.md`` has the same table in words."""
+"""Combines the detection signals into one verdict. `RULES` ranks them, as described in ``docs/detect.md``."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
     (Finding.CANNOT_TELL, lambda _: True),
     (Finding.NOT_FOUND, lambda _: True),
 )
-"""The first row that any signal meets, by its finding and the condition, decides."""
+"""Pairs of a finding and a condition, by priority. The first pair that any signal satisfies decides the verdict."""
 
 HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
     {
@@ -51,26 +51,27 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
         Finding.NOT_FOUND: "No sign of AI generation was found, which does not prove that a camera took this image.",
     }
 )
-"""For a signal that brings no headline of its own."""
+"""The default headline for each finding, used when the deciding signal has none."""
 
 _NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
-"""Results whose headline would hide a `SignalResult.warning`."""
+"""Findings whose headline is prefixed with any signal's `SignalResult.warning`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoLookup:
-    """Why an image was not looked up in a registry."""
+    """Stands in for a `Lookup` when no registry was searched, and says why."""
 
     reason: str
     watermark: Watermark | None = None
     is_decoded: bool = True
-    """False for an image beyond the limits, of which only the metadata was read."""
+    """False if the image was too large to decode, so that only its metadata was read."""
 
 
 def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Iterable[str] = ()) -> Detection:
-    """Weigh what a file says about itself against what a registry knows of it.
+    """Combine a file's own marks with the registry lookup into a verdict.
 
-    `not_checked` are sentences on what the caller left out; those that follow from the other arguments are added.
+    `not_checked` has a sentence for each check that the caller skipped. Skipped checks that the other
+    arguments reveal are added.
     """
     own = (check_manifest(file.manifest), check_metadata(file))
     omitted = (*_omitted_in_file(file), *not_checked, *_omitted_in_registry(lookup))
@@ -95,7 +96,7 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
 
 
 def _file_note(lookup: Lookup) -> str | None:
-    """Return what a reader should know about the registered file."""
+    """Return a note for the user if the registered file was erased or is unpublished."""
     story = lookup.provenance
     if story is None:
         return None
@@ -108,7 +109,10 @@ def _file_note(lookup: Lookup) -> str | None:
 
 
 def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection | None:
-    """Return the verdict on an image that is too large to decode; None if it is no image, or its metadata says nothing."""
+    """Return a verdict from metadata alone for an image that is too large to decode.
+
+    Return None if the file was rejected for another reason, or if its metadata says nothing.
+    """
     if rejected.code != "image-size":
         return None
     found = make_verdict(file, NoLookup(reason=rejected.diagnostics(), is_decoded=False))
@@ -116,7 +120,7 @@ def verdict_by_metadata(file: FileFacts, rejected: ImageRejected) -> Detection |
 
 
 def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_trustmarks: bool) -> list[str]:
-    """Return which watermarks were not looked for, as sentences for `make_verdict`."""
+    """Return sentences that say which watermarks were not checked, for the verdict's `not_checked`."""
     if not image.may_have_watermark:
         return ["The image is too small to carry a watermark."]
     if found is not None:
@@ -126,7 +130,7 @@ def omitted_watermarks(image: AuditedImage, found: Watermark | None, *, reads_tr
 
 
 def conclude(layers: Iterable[SignalResult]) -> Detection:
-    """Apply `RULES` to the results of the signals, of which there is at least one."""
+    """Pick the deciding signal by `RULES` and build the verdict. `layers` must not be empty."""
     signals = tuple(layers)
     meeting = (
         [item for item in signals if item.finding is wanted and meets(item)] for wanted, meets in RULES

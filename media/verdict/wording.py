@@ -1,4 +1,4 @@
-"""Dates, lists and hashes as the sentences of a verdict have them."""
+"""Formats dates, lists and hashes for the sentences of a verdict."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ SHORT_CHARACTERS: Final = 12
 
 
 def on_date(time: int | str | None) -> str:
-    """Return ` on 3 May 2026` for Unix milliseconds or ISO 8601; nothing for a missing or impossible time."""
+    """Format Unix milliseconds or ISO 8601 as " on 3 May 2026". Return "" for a missing or invalid time."""
     if time is None:
         return ""
     try:
@@ -27,20 +27,20 @@ def on_date(time: int | str | None) -> str:
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return `a, b and c`."""
+    """Join names as "a, b and c"."""
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def sentence(text: str) -> str:
-    """Return a phrase with a capital and a full stop. It may end in somebody's own words, which may have one."""
+    """Capitalise a phrase and add a full stop, unless it already ends in punctuation, as a quotation may."""
     return text[:1].upper() + text[1:] + ("" if text.endswith((".", "!", "?")) else ".")
 
 
 def short(text: str) -> str:
-    """Return the first digits of a hash; a leading run of zeros, as work makes it, is kept."""
+    """Shorten a hex hash to its first digits and an ellipsis."""
     return text if len(text) <= SHORT_CHARACTERS else text[:SHORT_CHARACTERS] + "…"
 
 
 def short_hashes(text: str) -> str:
-    """Return a sentence with every hash in it shortened."""
+    """Shorten every 64-digit hex hash in a text."""
     return re.sub("[0-9a-f]{64}", lambda found: short(found[0]), text)

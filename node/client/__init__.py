@@ -1,17 +1,18 @@
-"""Whoever talks to a node: `from facechain.node.client import NodeClient` (docs/client.md).
+"""The Python client of a node: `from facechain.node.client import NodeClient` (docs/client.md).
 
-Owns what other people's programs, and the commands, need of a node; nothing in the node uses it. Its parts:
+The commands and other programs use this package to call a node's HTTP API. The node itself uses it in
+`node.registrar`, to register the images that it marks.
 
-    asynchronous, synchronous   the clients, in terms of tasks
-    marking                     one call that marks and registers an image
-    detecting                   whether an image is marked or registered as AI-generated
-    compliance                  the report on the Code of Practice
-    viewing                     the images of private batches
-    witnessing                  votes for checkpoints
-    auditing                    what a node says, verified here
-    submitting                  the outbox, delivery and the upload of images
+    asynchronous, synchronous   `AsyncNodeClient` and its blocking wrapper `NodeClient`
+    marking                     marking and registering an image in one call
+    detecting                   checking whether an image is marked or registered as AI-generated
+    compliance                  the report on the EU's Code of Practice
+    viewing                     decrypting the images of private batches
+    witnessing                  an administrator's votes for checkpoints
+    auditing                    fetching evidence from a node and verifying it locally
+    submitting                  the outbox, delivery of statements and upload of images
     batch                       reading a batch from disk
-    base                        requests, typed answers, events and errors
+    base                        HTTP requests, typed responses, events and errors
 """
 
 from importlib import import_module
@@ -89,7 +90,7 @@ _PLACES = {
     "read_view_key": "keys",
     "verify_proof": "auditing.proofs",
 }
-"""Modules of the names above. One is loaded when it is asked for: every command loads this package, few need all of it."""
+"""The module that defines each exported name. Imports are lazy, since every command loads this package."""
 
 
 def __getattr__(name: str) -> Any:

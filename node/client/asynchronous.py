@@ -1,7 +1,7 @@
-"""One node, for asynchronous programs: ask it, audit through it, submit to it, follow it.
+"""`AsyncNodeClient`, the high-level client for asyncio programs.
 
-Owns the tasks that programs have, in terms of images, keys and receipts. Single routes are in `api`, the same tasks for
-everybody else in `synchronous`.
+Its methods are whole tasks, such as auditing an image or submitting a batch, and may send many requests.
+`NodeApi` has the single HTTP routes, and `NodeClient` is the blocking version of this class.
 """
 
 from __future__ import annotations
@@ -54,18 +54,20 @@ PATIENCE_SECONDS: Final = 60.0
 WAIT_SECONDS: Final = 300.0
 
 Image: TypeAlias = Path | bytes | str
-"""An image file, the bytes of one, or the pixel hash or file hash of one in hex. Text is never taken for a path: in a web
-service it may come from a stranger."""
+"""An image: its path, its bytes, or its pixel hash or file hash in hex.
+
+A string is never treated as a path, because in a web service it may be untrusted input.
+"""
 
 Id: TypeAlias = bytes | str
 """The id of a statement, a hash or a public key: 32 bytes, or 64 hex digits."""
 
 Images: TypeAlias = Path | Sequence[Path | bytes]
-"""A folder or zip archive of images, or a list of image files and of the bytes of such."""
+"""A folder or zip archive of images, or a list of images given as paths or bytes."""
 
 
 class AsyncNodeClient:
-    """One node; an asynchronous context manager. Any number of tasks may share it, and any of them may be cancelled."""
+    """Asynchronous client of one node, used with `async with`. Tasks may share it and may be cancelled."""
 
     def __init__(
         self,
@@ -76,15 +78,18 @@ class AsyncNodeClient:
         data_dir: Path | None = None,
         patience_seconds: float = PATIENCE_SECONDS,
     ) -> None:
-        """Name a node. What is not given comes from the variables that the commands read.
+        """Configure the client. Omitted arguments default to the environment variables that the commands read.
 
         Args:
-            address: of its HTTP API; else FACECHAIN_API, else port 7441 of this machine.
-            token: the node's, which writes need; else FACECHAIN_API_TOKEN, else that of the data directory.
-            network: the one that counts in an audit, by its genesis file or its id in hex; else that of the data directory.
-            data_dir: a data directory; else FACECHAIN_DATA_DIR. Batches on their way are kept in it, so that
-                `facechain submit --resume --key NAME` can go on after a crash. Without one they go with the client.
-            patience_seconds: how long a request is repeated while the node is busy, and a node that went away is waited for.
+            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else port 7441 of this machine.
+            token: the node's API token, needed for writes. Default: FACECHAIN_API_TOKEN, else the data
+                directory's.
+            network: the network that audits trust, as its genesis file or its id in hex. Default: the data
+                directory's.
+            data_dir: where unconfirmed batches are stored, so that `facechain submit --resume --key NAME` can
+                continue after a crash. Default: FACECHAIN_DATA_DIR, else a temporary folder that is deleted
+                when the client closes.
+            patience_seconds: how long to retry while the node is busy, or to wait for a node that went away.
         """
         folder = data_dir or os.environ.get(DATA_DIR_VARIABLE)
         self.address = address or os.environ.get(API_VARIABLE) or DEFAULT_API
@@ -111,24 +116,24 @@ class AsyncNodeClient:
 
     @property
     def api(self) -> NodeApi:
-        """Every route of the node's API, a method each."""
+        """The low-level client, with one method for each route of the node's HTTP API."""
         if self._api is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
         return self._api
 
     async def status(self) -> NodeStatus:
-        """Return the node's view of its network and tip."""
+        """Return the node's network, tip and synchronisation state."""
         return await self.api.status()
 
     async def look_up(self, image: Image) -> tuple[Registration, ...]:
-        """Return what the node says of an image: its registrations, the oldest first. `audit` does not take its word."""
+        """Return an image's registrations as the node reports them, oldest first. Use `audit` to verify them."""
         if isinstance(image, str):
             return await self.api.registrations(read_digest(image))
         found = await in_thread(_read, image)
         return await self.api.registrations(found.pixel_hash or found.file_hash)
 
     async def audit(self, image: Image) -> Audit:
-        """Trace an image to its origin. The node is asked and not believed: its evidence is verified here."""
+        """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted."""
         keeper = self._keeper()
         if isinstance(image, str):
             return await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=keeper)
@@ -136,9 +141,9 @@ class AsyncNodeClient:
         return await audit_image(self.api, found, trusted=self._trusted, keeper=keeper)
 
     def audit_many(self, images: Path | Iterable[Given]) -> AsyncGenerator[Audited, None]:
-        """Audit one after another, and yield each answer: of folders and zip archives, files, bytes and hashes.
+        """Audit folders, zip archives, files, bytes and hashes, and yield one result for each image, in order.
 
-        An image that cannot be read has its answer, too. While you work on one answer, the next image is read.
+        An unreadable image yields a result with an error. The next images are read in the background.
         """
         return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._keeper())
 
@@ -150,13 +155,13 @@ class AsyncNodeClient:
         tsa_roots: bytes = b"",
         trustmarks: TrustMarkReader | None = None,
     ) -> Detected:
-        """Check whether an image is marked or registered as AI-generated, and who says so. The node gets only hashes.
+        """Check whether an image is marked or registered as AI-generated, and by whom. The node gets only hashes.
 
         Args:
             image: a file, or its bytes.
-            roots: certificates, in PEM, of the authorities whose C2PA signers you trust.
-            tsa_roots: the same for time stamps only.
-            trustmarks: also reads Adobe's TrustMark.
+            roots: PEM certificates of the authorities whose C2PA signers you trust.
+            tsa_roots: PEM certificates of authorities that you trust for time stamps only.
+            trustmarks: a reader for Adobe's TrustMark watermark, which is not checked otherwise.
         """
         detector = self._detector(roots, tsa_roots, trustmarks)
         if isinstance(image, bytes):
@@ -191,10 +196,10 @@ class AsyncNodeClient:
         )
 
     async def proof(self, image: Image | Audit) -> Proof:
-        """Return the file that proves an audit's answer to others: that the image is registered, or that it is not.
+        """Return a proof file with which others can verify that an image is registered, or that it is not.
 
         Raises:
-            NotFoundError: the answer has no proof; the message says why.
+            NotFoundError: no proof is available; the message says why.
         """
         from .auditing.proofs import fetch_proof
 
@@ -215,12 +220,13 @@ class AsyncNodeClient:
         """Report which measures of the EU's Code of Practice a registered batch meets. Needs the extra `c2pa`.
 
         Args:
-            batch: its id.
-            images: a folder or zip archive with its images; else those that the node holds.
+            batch: the batch's id.
+            images: a folder or zip archive with the batch's images. Default: the files that the node holds.
             sample: how many images to examine, spread evenly over the batch.
-            roots: certificates, in PEM, of the authorities whose signers you trust.
-            tsa_roots: the same for time stamps only.
-            trustmarks: reads TrustMarks; else one that uses the models of Adobe's package, if they are installed.
+            roots: PEM certificates of the authorities whose C2PA signers you trust.
+            tsa_roots: PEM certificates of authorities that you trust for time stamps only.
+            trustmarks: a TrustMark reader. Default: one that uses the models of Adobe's package, if
+                installed.
             originals: a folder or archive with the files as they were before marking, named as in `images`.
         """
         from ...media.marks.facts.trust import TrustLists
@@ -239,13 +245,13 @@ class AsyncNodeClient:
         )
 
     def _keeper(self) -> Keeper | None:
-        """Return what is kept of the network that counts: in the data directory, or as long as this client."""
+        """Return the trusted network's trust store, in the data directory or else a temporary folder."""
         if self._trusted is None:
             return None
         return Keeper(self._folder() if self._data_dir is None else self._data_dir.audits, self._trusted)
 
     def _folder(self) -> Path:
-        """Return a folder that goes with this client."""
+        """Return a temporary folder that is deleted when the client closes."""
         if self._scratch is None:
             self._scratch = self._open.enter_context(temporary_folder())
         return self._scratch
@@ -265,22 +271,27 @@ class AsyncNodeClient:
         model: Model | str | None = None,
         on_progress: Progress = lambda _step, _done, _total: None,
     ) -> SubmissionReceipt:
-        """Register images under a key; return once the node has them on its disk, or `wait` blocks confirm them.
+        """Register images under a key. Return once the node has stored them, or once `wait` blocks confirm them.
 
-        The same images again are not registered again: what was interrupted goes on, what was done returns its receipt.
+        The call is idempotent: with the same images it resumes an interrupted submission, or returns the
+        receipt of a finished one.
 
         Args:
-            images: what to register; a folder that `facechain produce` wrote comes with its model and data.
-            key: signs, and needs the role submitter or producer. See `read_key`.
-            wait: blocks to wait for.
-            timeout_seconds: for the node and for the blocks.
+            images: the images to register. A folder from `facechain produce` also registers its model and
+                data.
+            key: the signing key, which needs the role submitter or producer. See `read_key`.
+            wait: the number of confirmations to wait for.
+            timeout_seconds: how long to wait for the node and for the confirmations.
             private: keep the files off the nodes, and the seed and the perceptual hashes off the chain.
-            encrypt: the same, and upload the images encrypted, for viewers that you choose.
+            encrypt: like `private`, but upload the images encrypted, for viewers that you choose.
             unpublished: keep the files off the nodes; copies are still found by their perceptual hashes.
-            upload: hand the node the files or, if they are unpublished, references that it never shows.
-            skip_damaged: go without images of a folder that cannot be registered; the receipt names them.
-            model: the model that generated the images, or its name; by default the one that their manifests name.
-            on_progress: called with the step, what is done and how much there is; in another thread while images are read.
+            upload: send the node the files or, if they are unpublished, small reference copies that it never
+                serves.
+            skip_damaged: skip images of a folder that cannot be registered; the receipt lists them.
+            model: the model that generated the images, or its name. Default: the one that their manifests
+                name.
+            on_progress: called with the step's name, the count done and the total. While images are read, it
+                is called from another thread.
         """
         from ...media.marks.model import Model
         from .submitting.sequence import Submitter
@@ -306,7 +317,7 @@ class AsyncNodeClient:
         )
 
     def _outbox(self) -> Outbox:
-        """Return the data directory's outbox, or one that goes with this client."""
+        """Return the data directory's outbox, or else a temporary one."""
         if self._kept is None:
             if self._data_dir is not None:
                 self._kept = Outbox.of(self._data_dir)
@@ -317,11 +328,11 @@ class AsyncNodeClient:
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS
     ) -> SubmissionReceipt:
-        """Return the receipt as it is once so many blocks confirm every part of the batch.
+        """Wait until every part of a submitted batch has `confirmations` confirmations; return the updated receipt.
 
         Raises:
             RefusedError: the node dropped a part.
-            CheckFailedError: time is up, or a part was never acknowledged.
+            CheckFailedError: the timeout expired, or a part was never acknowledged.
         """
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_seconds
@@ -351,7 +362,7 @@ class AsyncNodeClient:
     ) -> StatementStatus:
         """Withdraw an image, a batch, a stage, or image number `record` of a batch.
 
-        `key` is its author's or an administrator's. An image is a file, its bytes or its hash.
+        `key` must be the author's or an administrator's. An image is given as a path, bytes or a hash.
         """
         from ...consensus.kinds import Kind
         from .submitting.retraction import draft_retraction, find_retracted
@@ -365,9 +376,10 @@ class AsyncNodeClient:
     async def erase(
         self, target: Id | Image, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ErasureReceipt:
-        """Have every node delete the file of an image, or the files of a batch, for good. The registration stays valid.
+        """Make every node permanently delete the file of an image, or those of a batch. The registration stays valid.
 
-        `key` registered the files first, or is an administrator's. An image is a file, its bytes or its hash.
+        `key` must be the key that registered the files first, or an administrator's. An image is given as a
+        path, bytes or a hash.
         """
         from .submitting.erasure import erase
 
@@ -405,8 +417,8 @@ class AsyncNodeClient:
         """Decrypt a private batch into a folder, and check each image against its record on the chain.
 
         Args:
-            subject: the batch's id; or the hash or file of one of its images, to save that one alone.
-            folder: where the images go. Files that are there are not changed.
+            subject: the batch's id; or the hash or path of one of its images, to save only that image.
+            folder: the output folder. Existing files are never overwritten.
             key: a viewer's key (`read_view_key`), the author's ledger key, or the content key.
         """
         from .viewing import save_images
@@ -415,9 +427,10 @@ class AsyncNodeClient:
         return await save_images(self.api, wanted, key, folder, trusted=self._trusted)
 
     def events(self, *, statement: bytes | None = None) -> AsyncGenerator[Event, None]:
-        """Yield what happens at the node, without an end; with `statement`, of receipts only those of that one.
+        """Yield the node's events indefinitely. With `statement`, omit the receipt events of all other statements.
 
-        A connection that breaks is made again. What happened in between is not told, except the present tip.
+        The client reconnects if the connection breaks. Events missed meanwhile are lost, but the current tip
+        is reported.
         """
         return follow(self.api, statement=statement, patience_seconds=self._patience_seconds)
 

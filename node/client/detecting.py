@@ -1,6 +1,7 @@
-"""Check images: read what each file says about itself, look it up through a node, and make the verdict.
+"""The client side of `facechain detect`: checks files, folders and archives for signs of AI generation.
 
-A node that does not answer is not asked again; the files are read all the same.
+Each image is looked up through a node. Once the node is unreachable, the remaining images are checked without
+it.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Detected:
-    """One image and what was found, or why it cannot be read."""
+    """The result of checking one image: the verdict in `found`, or in `error` why the file cannot be read."""
 
     name: str
     found: Detection | None
@@ -37,7 +38,7 @@ class Detected:
 
 @dataclass(slots=True, kw_only=True)
 class Detector:
-    """Checks images through one node."""
+    """Checks images for marks of AI generation, and looks them up through one node."""
 
     client: NodeApi
     trust: TrustLists
@@ -45,19 +46,19 @@ class Detector:
     network_id: bytes | None
     keeper: Keeper | None
     unreachable: str = ""
-    """Why the node is not asked any more."""
+    """The connection error after which the node is no longer asked; empty while the node responds."""
 
     async def detect_each(
         self, given: Iterable[Path | bytes], on_left_out: Callable[[LeftOut], object] | None = None
     ) -> AsyncGenerator[Detected, None]:
-        """Yield an answer for each image, and for each file in a folder or archive."""
+        """Yield a result for each given image, and for each image in a given folder or archive."""
         files = _each_file(given, on_left_out)
         while (item := await in_thread(next, files, None)) is not None:
             name, data = item
             yield _unreadable(name, data) if isinstance(data, ClientError) else await self.detect(data, name)
 
     async def detect(self, data: bytes, name: str) -> Detected:
-        """Return the answer for the bytes of one file."""
+        """Check one image file, given as bytes. `name` identifies it in the result."""
         from ...media.marks.facts.reader import read_facts
         from ...media.pixels.image import ImageRejected
         from ...media.verdict.audited_image import examine_image

@@ -1,4 +1,4 @@
-"""The keys that a program signs and decrypts with, from the files that the commands made."""
+"""Loads signing keys and view keys from the files that `facechain key` and `facechain view key` write."""
 
 from __future__ import annotations
 
@@ -17,12 +17,13 @@ _Key = TypeVar("_Key")
 
 
 def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
-    """Open a key file, such as `keys/alice.pem` in the data directory.
+    """Load a signing key from a file, such as `keys/alice.pem` in the data directory.
 
     Raises:
-        NotFoundError: there is no such file.
-        UsageError: it is no key file, or has a passphrase and none was given.
-        RefusedError: another passphrase, a node's key, or a file that others may read.
+        NotFoundError: the file does not exist.
+        UsageError: the file is not a key file, or needs a passphrase and none was given.
+        RefusedError: the passphrase is wrong, the key is a node's identity key, or other users can read the
+            file.
     """
     from ...consensus.base.signing import LedgerKey
     from ..keys.keystore import read_key_file
@@ -31,7 +32,7 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
 
 
 def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:
-    """Open a viewer's key, as `facechain view key` wrote it. The errors are those of `read_key`."""
+    """Load a viewer's key from a file written by `facechain view key`. Raises the same errors as `read_key`."""
     from ..keys import view_keys
 
     try:
@@ -41,7 +42,7 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
 
 
 def _opened(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
-    """Run a reader of key files with a passphrase, and turn its errors into those of the client."""
+    """Call a key file reader with the passphrase, and convert its errors to `ClientError`s."""
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
     from ..keys.private_files import TooOpen
 

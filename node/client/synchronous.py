@@ -1,6 +1,6 @@
-"""One node, for programs that wait for each answer: scripts, notebooks, the threads of a web service.
+"""`NodeClient`, the blocking client for scripts, notebooks and threaded web services.
 
-Owns nothing but the waiting. Every task is that of `asynchronous`, run in one thread that the client keeps.
+Each method runs the method of the same name of `AsyncNodeClient` on an event loop in a background thread.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ Found = TypeVar("Found")
 
 
 class NodeClient:
-    """One node; a context manager, or opened and closed by hand. Any number of threads may share it.
+    """Blocking client of one node. Use it with `with`, or call `open` and `close`. Threads may share it.
 
-    It works in a notebook, and wherever else an event loop runs in the same thread. There it holds that loop up until the
-    answer is here, so a coroutine of a web service wants an `AsyncNodeClient`.
+    It also works in a thread that runs an event loop, as in a notebook, but blocks that loop during each
+    call. Coroutines should use `AsyncNodeClient`.
     """
 
     def __init__(
@@ -52,14 +52,14 @@ class NodeClient:
         data_dir: Path | None = None,
         patience_seconds: float = PATIENCE_SECONDS,
     ) -> None:
-        """Name a node; see `AsyncNodeClient`."""
+        """Configure the client; see `AsyncNodeClient` for the arguments."""
         self._client = AsyncNodeClient(
             address, token=token, network=network, data_dir=data_dir, patience_seconds=patience_seconds
         )
         self._thread: LoopThread | None = None
 
     def open(self) -> Self:
-        """Start the client's thread; for programs that cannot say `with`, such as the cells of a notebook."""
+        """Start the client's background thread. Use this where `with` is impractical, as across notebook cells."""
         if self._thread is None:
             self._thread = LoopThread(self._client)
         return self
@@ -83,7 +83,7 @@ class NodeClient:
         return self._thread.run(work)
 
     def ask(self, question: Callable[[NodeApi], Awaitable[Found]]) -> Found:
-        """Ask for any route of the API, as in `node.ask(lambda api: api.roles())`."""
+        """Call a method of the low-level `NodeApi` and wait for it, as in `node.ask(lambda api: api.roles())`."""
 
         async def run() -> Found:
             return await question(self._client.api)
@@ -91,19 +91,19 @@ class NodeClient:
         return self._run(run())
 
     def status(self) -> NodeStatus:
-        """Return the node's view of its network and tip."""
+        """Return the node's network, tip and synchronisation state."""
         return self._run(self._client.status())
 
     def look_up(self, image: Image) -> tuple[Registration, ...]:
-        """Return what the node says of an image; see `AsyncNodeClient.look_up`."""
+        """Return an image's registrations as the node reports them, unverified; see `AsyncNodeClient.look_up`."""
         return self._run(self._client.look_up(image))
 
     def audit(self, image: Image) -> Audit:
-        """Trace an image to its origin, verified here; see `AsyncNodeClient.audit`."""
+        """Trace an image to its origin and verify the evidence locally; see `AsyncNodeClient.audit`."""
         return self._run(self._client.audit(image))
 
     def audit_many(self, images: Path | Iterable[Given]) -> Iterator[Audited]:
-        """Audit one after another, and yield each answer; see `AsyncNodeClient.audit_many`."""
+        """Audit many images and yield one result for each; see `AsyncNodeClient.audit_many`."""
         yield from self._each(self._client.audit_many(images))
 
     def detect(
@@ -126,7 +126,7 @@ class NodeClient:
         trustmarks: TrustMarkReader | None = None,
         on_left_out: Callable[[LeftOut], object] | None = None,
     ) -> Iterator[Detected]:
-        """Check one image after another, and yield each answer; see `AsyncNodeClient.detect_many`."""
+        """Run `detect` on many images and yield one result for each; see `AsyncNodeClient.detect_many`."""
         yield from self._each(
             self._client.detect_many(
                 images, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks, on_left_out=on_left_out
@@ -134,7 +134,7 @@ class NodeClient:
         )
 
     def proof(self, image: Image | Audit) -> Proof:
-        """Return the file that proves an audit's answer to others; see `AsyncNodeClient.proof`."""
+        """Return a file that proves that an image is, or is not, registered; see `AsyncNodeClient.proof`."""
         return self._run(self._client.proof(image))
 
     def compliance(
@@ -196,7 +196,7 @@ class NodeClient:
     def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS
     ) -> SubmissionReceipt:
-        """Return the receipt once so many blocks confirm the batch; see `AsyncNodeClient.wait`."""
+        """Wait until enough blocks confirm a submitted batch; see `AsyncNodeClient.wait`."""
         return self._run(
             self._client.wait(receipt, confirmations=confirmations, timeout_seconds=timeout_seconds)
         )
@@ -246,11 +246,11 @@ class NodeClient:
         return self._run(self._client.save_images(subject, folder, key=key))
 
     def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
-        """Yield what happens at the node, without an end; see `AsyncNodeClient.events`."""
+        """Yield the node's events, such as new tips and receipts, indefinitely; see `AsyncNodeClient.events`."""
         yield from self._each(self._client.events(statement=statement))
 
     def _each(self, items: AsyncGenerator[Found, None]) -> Iterator[Found]:
-        """Yield what an asynchronous generator yields in the client's thread."""
+        """Iterate over an asynchronous generator from blocking code, by running it in the client's thread."""
 
         async def following() -> tuple[Found] | None:
             async for item in items:

@@ -1,7 +1,8 @@
-"""What a viewer does with a private batch: find the grant, take the batch's key out of it, fetch the images and open them.
+"""Decrypts the images of private batches, and creates the view grants that allow this.
 
-Owns the checks on the way: the statements are signed for the network, the files are those that the batch's author
-registered, and the pictures in them are those of the records. The node is not believed.
+A private batch's images are encrypted with one content key. A view grant is a statement that carries this
+key, encrypted for one viewer. The node is not trusted: statement signatures, file hashes and the pixel hashes
+of the decrypted images are all checked here.
 """
 
 from __future__ import annotations
@@ -29,12 +30,12 @@ if TYPE_CHECKING:
 FETCHED_AT_ONCE: Final = 8
 
 Opener: TypeAlias = "bytes | X25519PrivateKey | LedgerKey"
-"""A content key, a viewer's key, or the key of the batch's author."""
+"""A key that can decrypt a private batch: its content key, a viewer's key, or its author's ledger key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SealedBatch:
-    """A private batch as its author signed it."""
+    """A private batch whose author's signature has been verified."""
 
     id: bytes
     author: bytes
@@ -44,16 +45,16 @@ class SealedBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenedImage:
-    """One image of a batch."""
+    """The result of fetching and decrypting one image of a private batch."""
 
     number: int
     record: Record
     data: bytes | None
-    """The file as it was submitted; None when the node has no encrypted file of it, or one that does not open."""
+    """The decrypted file; None if the node does not have it, or if `fault` is set."""
     suffix: str = ""
-    """Ending for its name, with the dot."""
+    """The file name extension for its format, with the dot."""
     fault: str | None = None
-    """What is wrong with what the node has."""
+    """Why the node's file failed decryption or the hash checks; None if it did not."""
 
 
 @dataclass(kw_only=True)
@@ -78,7 +79,7 @@ class SavedImages:
         }
 
     def check(self) -> None:
-        """Raise CheckFailedError for an image that is not what was registered, NotFoundError for one that is missing."""
+        """Raise CheckFailedError if an image differs from its registration, or NotFoundError if one is missing."""
         for number, fault in self.faults.items():
             raise CheckFailedError(f"image {number}: {fault}", advice="ask another node with --api")
         if self.missing:
@@ -91,7 +92,7 @@ class SavedImages:
 
 
 def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[Statement, AnyPayload]:
-    """Return a statement and its payload; CheckFailedError when the bytes are not the one that was asked for."""
+    """Decode a statement and its payload. Raise CheckFailedError unless it has the id `wanted` and a valid signature."""
     from ...consensus.base.errors import DecodeError
     from ...consensus.base.hashing import sha256
     from ...consensus.statement import Statement
@@ -110,10 +111,11 @@ def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[St
 
 
 async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height: int) -> ViewGrant:
-    """Return a view grant that holds at a height.
+    """Fetch a view grant by its id, and check that it is still valid at `height`.
 
     Raises:
-        UsageError: the id is that of another statement. RefusedError: it has ended.
+        UsageError: the statement is not a view grant.
+        RefusedError: the grant has expired.
     """
     from ...consensus.payloads import ViewGrant
 
@@ -134,7 +136,7 @@ async def find_grant(client: NodeApi, grant_id: bytes, network_id: bytes, height
 
 
 async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> SealedBatch:
-    """Return a private batch by its id; UsageError for another statement, and for a public batch."""
+    """Fetch a private batch by its id. Raise UsageError if the statement is anything else."""
     from ...consensus.payloads import ImageBatch
 
     statement, payload = checked_statement(await client.statement_bytes(batch_id), batch_id, network_id)
@@ -146,10 +148,11 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Sea
 
 
 async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, network_id: bytes) -> bytes:
-    """Return the content key of a batch out of the newest grant that a viewer's key opens.
+    """Return a batch's content key, decrypted from the newest valid grant for this viewer.
 
     Raises:
-        NotFoundError: there is none. RefusedError: all of them have ended.
+        NotFoundError: the viewer has no grant for the batch.
+        RefusedError: all of the viewer's grants have expired.
     """
     from ..keys import view_keys
 
@@ -183,7 +186,7 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
 async def open_images(
     client: NodeApi, batch: SealedBatch, key: bytes, numbers: Iterable[int]
 ) -> AsyncGenerator[OpenedImage, None]:
-    """Yield images of a batch in order, as the node has them and the key opens them."""
+    """Fetch and decrypt the batch's images with the given record numbers, and yield them in order."""
     waiting = list(numbers)
     while waiting:
         group, waiting = waiting[:FETCHED_AT_ONCE], waiting[FETCHED_AT_ONCE:]
@@ -200,7 +203,7 @@ async def _open_image(client: NodeApi, batch: SealedBatch, key: bytes, number: i
 
 
 def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
-    """Open one file and hold it against its record."""
+    """Decrypt one file, and check its file hash and pixel hash against its record."""
     from ...consensus.base.hashing import sha256
     from ...media.files.formats import format_of
     from ...media.pixels.image import ImageRejected, decode_image, pixel_hash
@@ -224,11 +227,12 @@ def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedIma
 
 
 async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, network_id: bytes) -> bytes:
-    """Return the content key of a batch that was submitted encrypted, from its author's ledger key.
+    """Derive an encrypted batch's content key from its author's ledger key, and test it on the first image.
 
     Raises:
-        RefusedError: another key registered it. CheckFailedError: its images do not open with this key.
-        NotFoundError: the node has none of its images, so nobody can tell.
+        RefusedError: another key registered the batch.
+        CheckFailedError: the derived key does not decrypt the image.
+        NotFoundError: the node does not have the image, so the key cannot be tested.
     """
     from ..keys.sealed_files import content_key
 
@@ -274,7 +278,7 @@ async def save_images(
 
 
 async def _find(client: NodeApi, subject: Path | bytes, network_id: bytes) -> tuple[SealedBatch, range]:
-    """Return the batch that is meant, and the numbers of the images in it."""
+    """Resolve a batch id, image hash or image file to a private batch and the record numbers to save."""
     from .auditing.audited_image import open_image
 
     if isinstance(subject, Path):
@@ -286,7 +290,7 @@ async def _find(client: NodeApi, subject: Path | bytes, network_id: bytes) -> tu
             return batch, range(len(batch.payload.records))
     for found in await client.registrations(digest):
         if found.batch is not None and found.record is not None:
-            with suppress(UsageError):  # the same picture in a public batch
+            with suppress(UsageError):  # the image may also be in a public batch
                 batch = await find_batch(client, found.batch, network_id)
                 if found.record < len(batch.payload.records):
                     return batch, range(found.record, found.record + 1)
@@ -304,7 +308,7 @@ async def _content_key(client: NodeApi, batch: SealedBatch, opener: Opener, netw
 
 
 def _write(folder: Path, image: OpenedImage, data: bytes) -> str:
-    """Write one image for its owner's eyes; an equal file may be there, another one is left alone."""
+    """Write one image with owner-only permissions and return its name. Never overwrite a different file."""
     from ..keys.private_files import create_private_file
 
     path = folder / f"{image.number:08d}{image.suffix}"
@@ -327,9 +331,10 @@ async def draft_grant(
     until_height: int | None,
     trusted: bytes | None,
 ) -> ViewGrant:
-    """Return a grant that wraps a batch's content key for a viewer. `key` is the content key, or the author's ledger key.
+    """Return a view grant that encrypts a batch's content key for a viewer.
 
-    The viewer's encryption key is the one that the node names.
+    `key` is the content key, or the author's ledger key. The viewer's encryption key is taken from the node,
+    unverified.
     """
     from ...consensus.payloads import ViewGrant
     from ..keys import view_keys

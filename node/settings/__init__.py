@@ -1,1 +1,1 @@
-"""What a node is told before it starts: settings, the data directory, the genesis file."""
+"""A node's configuration: its settings, the layout of its data directory, and the genesis file."""

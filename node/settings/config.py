@@ -1,8 +1,7 @@
-"""The node's settings: one frozen value from a TOML file, the environment and explicit overrides.
+"""Defines the node's settings (`NodeConfig`), loads them, and renders them for `--print-config`.
 
-Owns the table of settings (the fields of `NodeConfig`), their precedence (override > environment > file >
-default) and the text that `--print-config` shows. It opens the file and nothing else; whether a port is free or
-a key exists is found out by whoever uses it.
+Explicit overrides take precedence over environment variables, then the TOML file, then the defaults. Only the
+form of each value is checked here; whether a port is free or a key exists is checked where it is used.
 """
 
 # `_setting` only makes dataclass fields, which is what RUF009 cannot see.
@@ -46,10 +45,12 @@ from .text_files import read_toml, unreadable_byte
 
 ENVIRONMENT_PREFIX: Final = "FACECHAIN_NODE_"
 CONFIG_VARIABLE: Final = "FACECHAIN_NODE_CONFIG"
-"""Path of the configuration file, when it is not the one in the data directory."""
+"""The environment variable that names a configuration file to use instead of the data directory's."""
 FOREIGN_VARIABLES: Final = ("START_", "CONFIG", "PORT", "SERVICE_")
-"""Beginnings, after the prefix, of names that are not settings: command options, and what Docker and Kubernetes
-set for a service that is called facechain-node."""
+"""Variables that continue like this after `FACECHAIN_NODE_` are ignored.
+
+They are command options, or are set by Docker and Kubernetes for a service called facechain-node.
+"""
 
 MAX_FILE_BYTES: Final = 2**20
 GOT_CHARACTERS_MAX: Final = 80
@@ -58,18 +59,17 @@ WORKERS_MAX: Final = 1024
 CONNECTIONS_MAX: Final = 10_000
 HEIGHT_MAX: Final = 2**63 - 1
 IMAGE_MIB_MAX: Final = 64
-"""Clients read no longer answer than this."""
+"""Upper limit of the setting `max_image_mib`, since clients refuse larger responses."""
 UPLOADED_IMAGES_MIB: Final = 2**20
-"""1 TiB. On most disks the free space is the limit that is reached first."""
+"""The default quota for uploaded images, 1 TiB. Most disks fill up before it is reached."""
 
 
 class ConfigError(Exception):
-    """A setting cannot be used; the text says where it stands, what was expected and what was found."""
+    """A setting is unknown or invalid, or the configuration file cannot be read."""
 
     code: Final = "config"
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
         return f"{self.code}: {self}"
 
 
@@ -79,7 +79,7 @@ def _setting(default: object, kind: Kind, about: str) -> Any:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig:
-    """Every setting of a node, checked. Paths are absolute."""
+    """A node's validated settings. Paths are absolute."""
 
     data_dir: Path = dataclasses.field(
         default_factory=default_data_dir,
@@ -203,35 +203,35 @@ class NodeConfig:
 
     @property
     def layout(self) -> DataDir:
-        """The data directory's files."""
+        """The paths of the files in the data directory."""
         return DataDir(root=self.data_dir)
 
     @property
     def genesis_file(self) -> Path:
-        """The genesis file, named or default."""
+        """The path of the genesis file: the setting `genesis`, or its default."""
         return self.genesis or self.layout.genesis_file
 
     @property
     def certificate_files(self) -> tuple[Path, Path]:
-        """The files of the certificates that sign marked images and of their key, named or default."""
+        """The paths of the certificate chain that signs marked images and of its key, with defaults applied."""
         folder = self.layout.certificate
         return self.mark_certificate or folder / CHAIN_FILE, self.mark_certificate_key or folder / KEY_FILE
 
     @property
     def token_file(self) -> Path:
-        """The API token's file, named or default."""
+        """The path of the API token's file: the setting `api_token_file`, or its default."""
         return self.api_token_file or self.layout.api_token_file
 
     @property
     def admin_token_file(self) -> Path:
-        """The admin token's file, named or default."""
+        """The path of the admin token's file: the setting `api_admin_token_file`, or its default."""
         return self.api_admin_token_file or self.layout.admin_token_file
 
 
 SETTINGS: Final[Mapping[str, dataclasses.Field[Any]]] = MappingProxyType(
     {field.name: field for field in dataclasses.fields(NodeConfig)}
 )
-"""Every setting by its key; `metadata` holds its kind and what it is about."""
+"""Each setting's dataclass field, by name. Its `metadata` has the value's `kind` and the help text `about`."""
 
 
 def load_config(
@@ -240,12 +240,16 @@ def load_config(
     environment: Mapping[str, str] | None = None,
     config_file: Path | None = None,
 ) -> NodeConfig:
-    """Put the settings together.
+    """Load the settings from overrides, environment variables and the configuration file, in that precedence.
 
-    `overrides`: values by key, as text or as TOML would give them; None means not given.
-    `config_file`: must exist; without it the one that `CONFIG_VARIABLE` names, else `config.toml` in the
-    data directory if there is one.
-    ConfigError on an unknown key, a value of another kind, or a file that cannot be read.
+    Args:
+        overrides: values by setting name, as text or as TOML types. A value of None is ignored.
+        environment: the environment variables.
+        config_file: a file that must exist. Default: the one that `CONFIG_VARIABLE` names, else `config.toml`
+            in the data directory, if present.
+
+    Raises:
+        ConfigError: a setting is unknown or invalid, or the file cannot be read.
     """
     environment = environment or {}
     explicit = _from_overrides(overrides or {})
@@ -266,7 +270,7 @@ def load_config(
 
 
 def trust_list_files(data_dir: DataDir, environment: Mapping[str, str]) -> tuple[Path | None, Path | None]:
-    """Return the settings `c2pa_trust` and `c2pa_tsa_trust`, which commands share with the node; ConfigError."""
+    """Return the settings `c2pa_trust` and `c2pa_tsa_trust`, which commands share with the node."""
     own = {
         name: text
         for name, text in environment.items()
@@ -305,7 +309,7 @@ def _from_overrides(overrides: Mapping[str, object]) -> dict[str, Any]:
 
 
 def _from_environment(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Read the variables with the prefix; one that is set to nothing counts as not set."""
+    """Parse the `FACECHAIN_NODE_*` variables into settings. Empty variables are ignored."""
     names = {f"{ENVIRONMENT_PREFIX}{key.upper()}": key for key in SETTINGS}
     values = {}
     for name, text in environment.items():
@@ -331,7 +335,7 @@ def _from_file(path: Path) -> dict[str, Any]:
     except UnicodeDecodeError as error:
         raise ConfigError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
     except (ValueError, RecursionError) as error:
-        # Not only the parser's own class: a number of 5,000 digits, or 1,000 brackets within each other.
+        # Besides TOMLDecodeError, this catches a number of 5,000 digits, or 1,000 nested brackets.
         raise ConfigError(f"{path} is not valid TOML: {error}") from error
     for key in table:
         _check_known(key, str(path), SETTINGS)

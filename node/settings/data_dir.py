@@ -1,7 +1,6 @@
-"""Where a node keeps its files: the layout of the data directory.
+"""Defines the layout of the data directory, in which a node and the commands keep their files.
 
-Owns names and permissions. It reads and writes no file itself. The directory holds private keys, so what is
-made here is for its owner only (0700).
+The directory holds private keys, so its folders are created with owner-only permissions (0700).
 """
 
 from __future__ import annotations
@@ -17,23 +16,22 @@ PRIVATE_MODE: Final = 0o700
 CHAIN_FILE: Final = "chain.pem"
 KEY_FILE: Final = "key.pem"
 ROOT_FILE: Final = "root.pem"
-"""The files in `DataDir.certificate`."""
+"""The root certificate's file name. Like `CHAIN_FILE` and `KEY_FILE`, it is in `DataDir.certificate`."""
 
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 class DataDirError(Exception):
-    """The data directory cannot be used as it is."""
+    """The data directory cannot be created or written, or its permissions are too open."""
 
     code: Final = "data-dir"
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
         return f"{self.code}: {self}"
 
 
 def default_data_dir() -> Path:
-    """Return the data directory of this user, as the platform has it (`~/.local/share/facechain` on Linux)."""
+    """Return the platform's default data directory for this user (`~/.local/share/facechain` on Linux)."""
     import platformdirs  # noqa: PLC0415 - 20 ms that most commands need not pay
 
     return platformdirs.user_data_path(APPLICATION, appauthor=False).absolute()
@@ -41,23 +39,23 @@ def default_data_dir() -> Path:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataDir:
-    """The layout below one root."""
+    """The paths of the files and folders in a data directory."""
 
     root: Path
 
     @property
     def config_file(self) -> Path:
-        """Settings, as `config.py` reads them; may be absent."""
+        """The node's configuration file, which is optional."""
         return self.root / "config.toml"
 
     @property
     def genesis_file(self) -> Path:
-        """The network that this node belongs to."""
+        """The genesis file of the network that this data directory belongs to."""
         return self.root / "genesis.json"
 
     @property
     def store(self) -> Path:
-        """Folder of the store and of its instance lock."""
+        """The folder of the chain database, and of the lock that keeps a second node out."""
         return self.root / "store"
 
     @property
@@ -67,12 +65,12 @@ class DataDir:
 
     @property
     def certificate(self) -> Path:
-        """Folder of the certificate that signs marks in pictures."""
+        """The folder of the certificate and key that sign the C2PA manifests of marked images."""
         return self.root / "certificate"
 
     @property
     def audits(self) -> Path:
-        """Folder of what audits keep of each network."""
+        """The folder of the trust store, with the newest checkpoint and headers of each audited network."""
         return self.root / "audits"
 
     @property
@@ -82,37 +80,37 @@ class DataDir:
 
     @property
     def log_file(self) -> Path:
-        """What the node did."""
+        """The node's log file."""
         return self.root / "node.log"
 
     @property
     def run_file(self) -> Path:
-        """Process id and addresses of the node, while it runs."""
+        """The file with the node's process id and addresses, which exists while the node runs."""
         return self.root / "node.json"
 
     @property
     def api_token_file(self) -> Path:
-        """Default place of the token that the HTTP API asks for."""
+        """The default path of the HTTP API's token."""
         return self.root / "api-token"
 
     @property
     def admin_token_file(self) -> Path:
-        """Default place of the token that the operator's routes of the HTTP API ask for."""
+        """The default path of the token for the operator's routes of the HTTP API."""
         return self.root / "admin-token"
 
     @property
     def tokens(self) -> Path:
-        """Folder of further tokens for the HTTP API, hashed."""
+        """The folder with the hashes of additional HTTP API tokens."""
         return self.root / "tokens"
 
     @property
     def bucket_index(self) -> Path:
-        """The list of uploaded images that are in S3-compatible storage."""
+        """The SQLite index of the uploaded images that are in S3-compatible storage."""
         return self.root / "image-store.sqlite"
 
     @property
     def hidden_pictures(self) -> Path:
-        """Folder of the names of pictures that this node does not show."""
+        """The folder that lists the images which the operator has hidden on this node."""
         return self.root / "hidden"
 
     @property
@@ -126,9 +124,11 @@ class DataDir:
         return self.root / "references"
 
     def create(self) -> DataDir:
-        """Make what is missing, private to its owner, and return self.
+        """Create any missing folders with owner-only permissions, and return self.
 
-        DataDirError when a folder cannot be made, is no folder, or shows the keys or the store to others.
+        Raises:
+            DataDirError: a folder cannot be created or written, or other users can access the keys or the
+                store.
         """
         for folder in (self.root, self.store, self.keys):
             try:

@@ -1,8 +1,8 @@
-"""genesis.json: the genesis of a network as people read, compare and pass it on.
+"""Reads and writes genesis.json, the human-readable form of a network's `Genesis`.
 
-Owns the JSON form of `Genesis`, also while administrators have yet to sign. It adds no meaning: what counts
-is the canonical form behind the network id. Reading is strict (unknown, missing and repeated names are
-refused), and a complete genesis always went through `check_genesis`.
+The file may still lack some administrators' signatures. The network id is computed from the canonical
+encoding, not from the JSON. Parsing is strict (unknown, missing and repeated keys are refused), and a
+complete genesis is always validated by `check_genesis`.
 """
 
 import json
@@ -53,9 +53,9 @@ class GenesisDocument:
     """A genesis with the signatures that it has so far, each of which was verified."""
 
     genesis: Genesis
-    """Without signatures."""
+    """The genesis without its signatures."""
     signatures: Mapping[bytes, bytes] = field(default_factory=dict)
-    """Signature by administrator."""
+    """Maps the public key of each administrator who has signed to the signature."""
 
     @property
     def missing(self) -> tuple[bytes, ...]:
@@ -63,10 +63,10 @@ class GenesisDocument:
         return tuple(key for key in self.genesis.administrators if key not in self.signatures)
 
     def signed(self, key: LedgerKey) -> "GenesisDocument":
-        """Return the document with one more signature.
+        """Return a copy of the document that is also signed by `key`.
 
         Raises:
-            DecodeError: the key is no administrator's.
+            DecodeError: the key is not one of the genesis's administrators.
         """
         if key.public not in self.genesis.administrators:
             raise DecodeError(
@@ -76,10 +76,10 @@ class GenesisDocument:
         return replace(self, signatures={**self.signatures, key.public: signature})
 
     def complete(self) -> Genesis:
-        """Return the checked genesis.
+        """Return the fully signed and validated genesis.
 
         Raises:
-            DecodeError: a signature is missing, or `check_genesis` refuses.
+            DecodeError: a signature is missing, or `check_genesis` fails.
         """
         if self.missing:
             raise DecodeError(
@@ -121,10 +121,10 @@ class GenesisDocument:
 
     @classmethod
     def decode(cls, text: str) -> "GenesisDocument":
-        """Read JSON text, complete or not.
+        """Parse the text of a genesis file, which may lack signatures, and verify those that it has.
 
         Raises:
-            DecodeError: names the field, what is expected and what came.
+            DecodeError: a field or signature is invalid.
         """
         content = _object(_parse(text), "genesis", _NAMES)
         if content["format"] != FORMAT:
@@ -186,7 +186,7 @@ def draft_genesis(
 
 
 def check_unsigned(genesis: Genesis) -> None:
-    """Check what can be checked before anybody signed: parameters, order, quorum; raises DecodeError."""
+    """Validate a genesis apart from its signatures: parameters, order of keys and quorum. Raises DecodeError."""
     check_params(genesis.params)
     check_params_of_version(genesis)
     if not genesis.administrators:
@@ -204,7 +204,7 @@ def check_unsigned(genesis: Genesis) -> None:
 
 
 def read_document(path: Path) -> GenesisDocument:
-    """Read a genesis file, complete or not; raises OSError or DecodeError."""
+    """Read a genesis file that may lack signatures. Raises OSError or DecodeError."""
     with path.open("rb") as file:
         content = file.read(MAX_FILE_BYTES + 1)
     if len(content) > MAX_FILE_BYTES:
@@ -227,7 +227,7 @@ def read_genesis(path: Path) -> Genesis:
 
 
 def write_document(path: Path, document: GenesisDocument, *, replace_existing: bool = False) -> None:
-    """Write a genesis file whole or not at all; FileExistsError when it is there and must not be replaced."""
+    """Write a genesis file atomically. Raise FileExistsError if it exists, unless `replace_existing` is set."""
     write_file(path, document.encode().encode(), mode=FILE_MODE, replace=replace_existing)
 
 
@@ -243,7 +243,7 @@ def params_to_json(params: Params) -> dict[str, int | str]:
 
 
 def params_from_json(value: object) -> Params:
-    """Read what `params_to_json` wrote and check it; raises DecodeError."""
+    """Parse and validate consensus parameters in the JSON form of `params_to_json`. Raises DecodeError."""
     absent = ADDED_PARAMS - value.keys() if isinstance(value, dict) else frozenset()
     content = _object(value, "params", frozenset(item.name for item in fields(Params)) - absent)
     rest = {
@@ -259,7 +259,7 @@ def params_from_json(value: object) -> Params:
 
 
 def parse_param(name: str, text: str) -> int | Retarget:
-    """Read one parameter as a person writes it (`retarget`, hex or decimal); raises DecodeError."""
+    """Parse one consensus parameter from the command line: a retarget name, hex bits or a decimal number."""
     if name == "retarget":
         return _retarget(text)
     if name == "pow_limit_bits":
@@ -360,7 +360,7 @@ def _uint(value: object, name: str) -> int:
 def _hex(value: object, name: str, size: int) -> bytes:
     try:
         if isinstance(value, str) and len(value) == 2 * size:
-            found = bytes.fromhex(value)  # skips blanks
+            found = bytes.fromhex(value)  # fromhex skips whitespace
             if len(found) == size:
                 return found
     except ValueError:

@@ -1,7 +1,7 @@
-"""Kinds of values that a setting can have: how each is read from TOML or text, checked and written.
+"""Defines the value types of settings, and how each is parsed from TOML or text, validated and written back.
 
-Owns the value types `Endpoint`, `PinnedBlock` and `PeerPattern`, and the tables of kinds. It knows no setting.
-A kind turns what it cannot take into `ValueError` with the words after "expected" and "got".
+A parser raises `ValueError` for an invalid value, and `config` turns that into a message with
+`Kind.expected`.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class PinnedBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerPattern:
-    """Which peers a rule of the allow or deny list is about: those of a network, or the one with a node key."""
+    """An entry of a peer allow list or deny list, which matches either an IP network or one node key."""
 
     network: IPv4Network | IPv6Network | None = None
     node_key: bytes | None = None
@@ -86,7 +86,7 @@ class PeerPattern:
         return cls(network=ip_network(given))
 
     def matches(self, address: str, node_key: bytes | None = None) -> bool:
-        """Tell whether a peer at `address` (numeric), with `node_key` once that is known, is meant."""
+        """Return whether the pattern matches a peer with this IP address and, if it is known yet, this node key."""
         if self.network is None:
             return node_key is not None and node_key == self.node_key
         peer: IPv4Address | IPv6Address = ip_address(address.partition("%")[0])
@@ -100,7 +100,11 @@ class PeerPattern:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """One kind of value: from TOML (`read`), from an environment variable (`text`, then `read`), to TOML."""
+    """The type of a setting, with its description for error messages (`expected`) and its converters.
+
+    `read` validates a TOML value, `text` converts an environment variable for `read`, and `write` converts
+    back to TOML.
+    """
 
     expected: str
     read: Callable[[Any], Any]
@@ -109,7 +113,7 @@ class Kind:
 
 
 def whole(low: int, high: int) -> Kind:
-    """Return the kind of whole numbers from `low` to `high`."""
+    """Return the setting type for integers from `low` to `high`, inclusive."""
 
     def read(value: object) -> int:
         if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
@@ -120,7 +124,7 @@ def whole(low: int, high: int) -> Kind:
 
 
 def choice(*names: str) -> Kind:
-    """Return the kind of one word out of `names`."""
+    """Return the setting type for one word out of `names`."""
 
     def read(value: object) -> str:
         if _string(value) not in names:
@@ -131,12 +135,12 @@ def choice(*names: str) -> Kind:
 
 
 def parsed(expected: str, parse: Callable[[str], Any]) -> Kind:
-    """Return the kind of values that have a text form, which `parse` reads and `str` writes."""
+    """Return a setting type whose values are strings, parsed by `parse` and written by `str`."""
     return Kind(expected=expected, read=lambda value: parse(_string(value)))
 
 
 def listed(item: Kind) -> Kind:
-    """Return the kind of lists of `item`; in an environment variable they are separated by commas."""
+    """Return the setting type for lists of `item`. In an environment variable, commas separate the elements."""
 
     def read(value: object) -> tuple[Any, ...]:
         if not isinstance(value, list | tuple):
@@ -176,7 +180,7 @@ def _name(text: str) -> str:
 
 
 def _key(text: str) -> str:
-    """Take a name, or an absolute path, which means the same in a file, a variable and an option."""
+    """Validate a key's name or absolute path. Relative paths are refused, since their base would be ambiguous."""
     return text if text.startswith("/") and "\0" not in text else _name(text)
 
 
@@ -195,7 +199,7 @@ def _chainwork(text: str) -> int:
 
 
 def _origin(text: str) -> str:
-    """Take an origin as browsers write it: scheme and host, a port when it is not the usual one, and no path."""
+    """Validate a CORS origin: `*`, or a lower-case scheme and host with an optional port and no path."""
     parts = urlsplit(text)
     if text != "*" and (
         parts.scheme not in {"http", "https"} or text != f"{parts.scheme}://{parts.netloc}".lower()
@@ -212,7 +216,7 @@ def _web_address(text: str) -> str:
 
 
 def _bucket(text: str) -> str:
-    """Take an S3 URL without credentials or options, since it appears in logs; or nothing."""
+    """Validate an S3 URL, which may be empty. Credentials and options are refused, since the URL appears in logs."""
     if text and not re.fullmatch(r"s3://[A-Za-z0-9][\w.-]*(/[\w.=-]+)*/?", text, re.ASCII):
         raise ValueError(text)
     return text

@@ -1,6 +1,6 @@
-"""Sets of consensus parameters to found a network with, by name.
+"""Named presets of consensus parameters for creating a network.
 
-Owns the table only; a network's rules are what its genesis says, whatever preset it came from.
+A preset only supplies the initial values. A network's rules are those in its genesis.
 """
 
 from __future__ import annotations
@@ -19,26 +19,26 @@ from ...consensus.work import bits_to_target
 STANDARD: Final = "standard"
 
 DEFAULT_VERSION: Final = SECOND_VERSION
-"""Protocol version that a new network begins with unless somebody names another."""
+"""The protocol version with which a new network starts by default."""
 
 SHARED_PRODUCERS_MIN: Final = 3
-"""From so many producers on, none of them seals nearly everything."""
+"""Least number of producers at which the standard preset limits each producer's share of the blocks."""
 SHARE: Final = 2
 
 AUTHOR_DAY_BYTES: Final = 64 * 2**20
-"""Some 650,000 public images: three times a data set of the size of CelebA."""
+"""The default daily quota of one author: about 650,000 public images, three times the size of CelebA."""
 
 PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
     {
-        # A network that is meant to last: blocks a minute apart, a sixth of the headers of `Params()` in a year. A block costs
-        # two million hashes at least, a second of one core: while blocks are easier, idle producers find theirs before they
-        # hear of another's.
+        # For production: one block a minute, so a sixth as many headers as with `Params()`. A block costs at
+        # least two million hashes, a second of one core. With easier blocks, idle producers would find their
+        # own before they hear of another's.
         STANDARD: Params(
             spacing_ms=60_000, heartbeat_ms=54_000, half_life_ms=21_600_000, pow_limit_bits=0x1E080000
         ),
-        # The paper's difficulty: four leading zero hex digits, whoever mines and however fast.
+        # The paper's difficulty: four leading zero hex digits, regardless of the hash rate.
         "paper": Params(retarget=Retarget.FIXED, fixed_digits=4, producer_share=0, producer_window=0),
-        # Blocks about every second from one core; the target follows within a minute. 4,096 hashes to start.
+        # About one block a second from one core, starting at 4,096 hashes. The target adapts within a minute.
         "test": Params(
             spacing_ms=1_000,
             half_life_ms=60_000,
@@ -48,14 +48,14 @@ PRESETS: Final[Mapping[str, Params]] = MappingProxyType(
         ),
     }
 )
-"""Every preset passes `check_params`."""
+"""The consensus parameters of each preset, by name. All of them pass `check_params`."""
 
 
 def check_new_params(params: Params) -> None:
-    """Refuse parameters for a new network that the rules refuse, or whose blocks released nodes would reject.
+    """Validate the parameters of a new network, and refuse those whose blocks released nodes would reject.
 
     Raises:
-        DecodeError: names the parameter, what is expected and what came.
+        DecodeError: a parameter is invalid.
     """
     check_params(params)
     limit = bits_to_target(params.pow_limit_bits)
@@ -70,11 +70,14 @@ def check_new_params(params: Params) -> None:
 def found_params(
     preset: str, *, administrators: int, producers: int, version: int, named: Container[str] = ()
 ) -> Params:
-    """Return the parameters of a new network of so many administrators and producers, but for those that are `named`.
+    """Return a preset's parameters, adapted to a new network's numbers of administrators and producers.
 
-    The quorum is a majority. Of the last blocks, as many as there are producers, one seals at most two without a delay.
-    Version 1 knows no delay, so a network that begins with it has no such limit, nor a daily quota for authors. Who names a spacing gets the times that
-    `Params()` has beside its own, since those of a minute may not fit.
+    The quorum is a majority. From protocol version 2 on, the standard preset also gets a daily quota for
+    authors and, with enough producers, a delay for any producer who mined more than two of the last
+    `producers` blocks.
+
+    `named` lists the parameters that the user overrides. If it includes `spacing_ms`, the heartbeat and
+    half-life revert to those of `Params()`, since the standard ones assume one-minute blocks.
     """
     params = replace(PRESETS[preset], quorum=administrators // 2 + 1)
     if preset == STANDARD and "spacing_ms" in named:

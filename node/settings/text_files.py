@@ -1,7 +1,6 @@
-"""Text files that people edit, as their editors save them.
+"""Decodes hand-edited text and TOML files, whatever line endings and byte-order mark the editor used.
 
-Owns encoding and ends of lines. Windows' editors put a byte-order mark before UTF-8, and save "Unicode" as UTF-16 with
-one.
+Windows editors put a byte-order mark before UTF-8, and save "Unicode" as UTF-16 with one.
 """
 
 from __future__ import annotations
@@ -18,30 +17,29 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
 _LOOK_ALIKE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u3000\u2018-\u201f]")
-"""Blanks and quotation marks that web pages and word processors put in place of the plain ones."""
+"""Matches the special spaces and quotation marks that web pages and word processors substitute for ASCII ones."""
 
 
 def unreadable_byte(error: UnicodeDecodeError) -> str:
-    """Return what is wrong with a file in another encoding, and where."""
+    """Describe a decoding error for the user: the offending byte, its line, and what to do."""
     line = error.object.count(b"\n", 0, error.start) + 1
     return f"byte 0x{error.object[error.start]:02x} in line {line}; save it as UTF-8"
 
 
 def decode_text(data: bytes) -> str:
-    """Return the text of a file, with the same end of line whatever the system: UTF-8, or UTF-16 with its mark.
-
-    UnicodeDecodeError otherwise.
-    """
+    """Decode UTF-8, or UTF-16 with a byte-order mark, and normalise line endings. Raises UnicodeDecodeError."""
     encoding = next((name for mark, name in _MARKS if data.startswith(mark)), "utf-8")
     return data.decode(encoding).replace("\r\n", "\n").replace("\r", "\n")
 
 
 def read_toml(data: bytes) -> dict[str, Any]:
-    """Return what a TOML file says.
+    """Parse the bytes of a TOML file.
 
     Raises:
-        UnicodeDecodeError: the file has another encoding.
-        ValueError: it is no TOML; names the line, and a character that only looks right. Or RecursionError.
+        UnicodeDecodeError: the file has an unsupported encoding.
+        ValueError: the TOML is invalid. The message points out any look-alike character, such as a curly
+            quote.
+        RecursionError: the TOML is nested too deeply.
     """
     text = decode_text(data)
     try:

@@ -1,4 +1,4 @@
-"""The verdict on an uploaded image, for `POST /v1/detect` and for the pages. The node trusts its own chain."""
+"""Checks an uploaded image against the node's own chain, for `POST /v1/detect` and the explorer."""
 
 from __future__ import annotations
 
@@ -35,25 +35,25 @@ DROPPED: Final = "it pruned the records of that block"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Upload:
-    """What a page shows of an uploaded file."""
+    """The facts about an uploaded file that the explorer's result page shows."""
 
     file_hash: bytes
     pixel_hash: bytes | None
     """None when the file cannot be registered as it is."""
     look: bytes | None
-    """Its perceptual hash; None when it was not decoded."""
+    """The image's perceptual hash; None if the file was not decoded."""
     readings: tuple[Reading, ...] = ()
-    """Its query transforms."""
+    """Perceptual hashes of the mirrored, rotated and trimmed image."""
     width: int = 0
     height: int = 0
     rejected: str = ""
     """Why the file has no pixel hash."""
     preview: str = ""
-    """A small copy as a data URL."""
+    """A thumbnail of the image, as a data URL."""
 
     @classmethod
     def of(cls, image: AuditedImage, preview: Callable[[Pixels], str] | None = None) -> Self:
-        """Describe a decoded image. This blocks."""
+        """Describe a decoded image. Making the preview is slow, so call this in a worker thread."""
         pixels = image.pixels
         return cls(
             file_hash=image.file_hash,
@@ -73,7 +73,7 @@ class Upload:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checked:
-    """An upload and the verdict on it."""
+    """An uploaded file together with the detection verdict on it."""
 
     upload: Upload
     detection: Detection
@@ -89,10 +89,10 @@ async def post_detect(request: web.Request) -> web.Response:
 async def check_upload(
     context: ApiContext, data: bytes, *, preview: Callable[[Pixels], str] | None = None
 ) -> Checked:
-    """Check an image against this node's chain; `preview` makes `Upload.preview`.
+    """Check an image against this node's chain. `preview` renders the thumbnail for `Upload.preview`.
 
     Raises:
-        ApiProblem: 400 for a file that cannot be read, 503 when too many others wait.
+        ApiProblem: 400 if the file cannot be read, 503 if too many uploads are queued.
     """
     work = context.uploads.work
     async with context.uploads.turn(data):
@@ -112,14 +112,14 @@ async def check_upload(
 
 
 def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> Judgement:
-    """Judge the registrations of a pixel hash, or else those of a file hash."""
+    """Audit the registrations of the subject's pixel hash or, if there are none, of its file hash."""
     chain, search = snapshot.chain, search_in(snapshot, asked)
     places = (
         () if subject.pixel_hash is None else chain.claims_of_pixels(subject.pixel_hash, limit=CLAIMS_MAX)
     )
     if not places and subject.file_hash is not None:
         places = chain.claims_of_file(subject.file_hash, limit=CLAIMS_MAX)
-        # Another decoder may have made other pixels of these very bytes.
+        # The file may have been registered with a decoder that produced slightly different pixels.
         subject = Subject(file_hash=subject.file_hash)
     if not places:
         return judge_missing(snapshot, search)
@@ -129,7 +129,7 @@ def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> 
 
 @dataclass(frozen=True, slots=True)
 class _OwnRegistry:
-    """The node's `media.verdict.lookup.Registry`, for one image. Use it during that image's turn."""
+    """Implements `media.verdict.lookup.Registry` on the node's own chain. Use it inside `uploads.turn`."""
 
     context: ApiContext
     image: AuditedImage

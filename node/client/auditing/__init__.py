@@ -1,1 +1,1 @@
-"""Fetching evidence from a node and checking it locally."""
+"""Fetches evidence about images from a node, and verifies it locally."""

@@ -1,4 +1,4 @@
-"""Proofs that an image is not registered: asked of a node, or read from a file, and judged here."""
+"""Fetches and verifies proofs that an image is not registered."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 async def fetch_absence(
     client: NodeApi, pixel_hash: bytes, *, trusted: bytes | None, keeper: Keeper | None
 ) -> tuple[bytes, JudgedAbsence]:
-    """Return a node's proof file that no image has a pixel hash, and what it is worth.
+    """Fetch and verify a proof that a pixel hash is not registered. Return the proof file and the result.
 
     Raises:
-        RefusedError: the image is registered, or the network's protocol version commits to no records.
-        CheckFailedError: the node's proof does not hold.
+        RefusedError: the image is registered, or the network's protocol version does not support such proofs.
+        CheckFailedError: the node's proof is invalid.
     """
     from ....consensus.audit.judgement import Result
     from ....consensus.base.errors import DecodeError
@@ -43,9 +43,9 @@ def judge_absence_file(
     headers: LightClient | None = None,
     keeper: Keeper | None = None,
 ) -> JudgedAbsence:
-    """Judge a proof file for the pixels in hand; DecodeError when it is none.
+    """Verify a proof that `pixel_hash` is not registered. Raise DecodeError if the file is malformed.
 
-    Headers that are given count instead of those that the `keeper` has.
+    If `headers` is given, it replaces the headers in the trust store `keeper`.
     """
     from dataclasses import replace
 

@@ -1,6 +1,6 @@
-"""What is to be audited, one by one: files, folders, zip archives, bytes and hashes.
+"""Expands the inputs of a bulk audit (files, folders, zip archives, bytes and hashes) into named items.
 
-Owns names and order. Nothing is read before its turn.
+Items keep the order of the inputs, and each is read only when the caller asks for it.
 """
 
 from __future__ import annotations
@@ -19,30 +19,30 @@ from ..submitting.targets import Target
 from .audited_image import read_image, read_image_file
 
 Given: TypeAlias = Path | bytes | str
-"""A file, a folder or a zip archive; the bytes of an image; a hash in hex."""
+"""An input of an audit: the path of a file, folder or zip archive, an image's bytes, or a hash in hex."""
 
 
 @dataclass(frozen=True, slots=True)
 class ImageFile:
-    """What the file of an image holds; hashes are bytes as well."""
+    """Wraps the bytes of an image file, to distinguish them from the bytes of a hash."""
 
     data: bytes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """One image or hash."""
+    """One image or hash to audit, not yet read."""
 
     name: str
-    """The path, with that of a folder or archive in front; the hash; or the place in the list, from 0."""
+    """A display name: the path including any folder or archive, the hash, or "image N" for input N given as bytes."""
     read: Callable[[], ImageFile | bytes]
-    """Return the image, or a hash where there is no more; UsageError when it is neither. It blocks."""
+    """A blocking function that returns the image file or the parsed hash, or raises UsageError."""
 
 
 def each_asked(
     given: Path | Iterable[Given], *, on_left_out: Callable[[LeftOut], object] | None = None
 ) -> Iterator[Asked]:
-    """Yield what is named. An archive is open until the next item is asked for, so read each one first."""
+    """Yield an item for each image or hash in the inputs. Read each before advancing, which may close its archive."""
     for number, item in enumerate([given] if isinstance(given, Path) else given):
         if isinstance(item, str):
             yield Asked(name=item.strip().lower(), read=partial(read_digest, item))
@@ -51,7 +51,7 @@ def each_asked(
             yield Asked(name=name, read=partial(ImageFile, item))
         elif holds_many(item):
             for image in each_image([item], on_left_out=on_left_out, error=BatchRejected):
-                # Files of earlier answers have the path as it was given, so `./a.png` is not shortened.
+                # Saved results of earlier runs contain the path as given, so it is not normalised.
                 name = f"{item}/{image.inside}" if image.inside else str(item)
                 yield Asked(name=name, read=partial(_read_found, image))
         else:
@@ -59,7 +59,7 @@ def each_asked(
 
 
 def read_digest(text: str) -> bytes:
-    """Read a hash; UsageError otherwise."""
+    """Parse a hash in hex. Raise UsageError if it is invalid."""
     found = parse_hash(text)
     if found is None:
         raise UsageError(
@@ -72,7 +72,7 @@ def read_digest(text: str) -> bytes:
 
 
 def read_target(given: Given) -> Target:
-    """Read what is to be withdrawn or erased: an id or hash, as 32 bytes or in hex, an image file, or its bytes."""
+    """Parse the target of a withdrawal or erasure: an id or hash (32 bytes or hex), or an image (path or bytes)."""
     if isinstance(given, str) or (isinstance(given, bytes) and len(given) <= HASH_DIGITS // 2):
         return Target(digest=read_digest(given if isinstance(given, str) else given.hex()))
     data, name = (given, "image") if isinstance(given, bytes) else (_read_file(given).data, str(given))
@@ -81,7 +81,7 @@ def read_target(given: Given) -> Target:
 
 
 def _read_file(path: Path) -> ImageFile:
-    # A pipe or a device might never end.
+    # Reading a pipe or a device might never end.
     if not path.is_file():
         raise UsageError(
             f"{path} is neither an existing file nor a hash of 64 hex digits",

@@ -1,4 +1,8 @@
-"""Which registration an auditor may attest. Rendering the image again is the caller's part (`gan.faces.reproduction`)."""
+"""Builds the attestation that an auditor has reproduced a registered image.
+
+The caller generates the image again (`gan.faces.reproduction`); this module checks that its registration is
+valid.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Story, At
 
 
 def _story(found: Audit, number: int) -> Story:
-    """Return what claim `number` verifiably says; a ClientError when there is nothing to attest."""
+    """Return the provenance of registration `number`. Raise a ClientError if it is not verified."""
     if found.result is not Result.VERIFIED:
         kind, got = _MISSING[found.result]
         raise kind("image", expected="the pixels of a registered image", got=got)

@@ -1,7 +1,7 @@
-"""An audit: what a node says about an image, judged here.
+"""Audits one image or hash, through a node or from a proof file, and defines the `Audit` result.
 
-The steps of the search are in `media.verdict.lookup`. The node is a source of evidence and of hints only: each claim's
-evidence is checked in this process.
+The steps of the search are in `media.verdict.lookup`. The node only supplies evidence and candidates, and all
+evidence is verified in this process.
 """
 
 from __future__ import annotations
@@ -43,21 +43,21 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """One registration with the verdict on its evidence."""
+    """One registration of an image, with its evidence and the result of verifying that evidence."""
 
     proof: bytes
     """The proof file, for `facechain verify`."""
     verdict: Verdict
-    """What became of each layer. Layers that all hold do not mean that the chain counts."""
+    """The result of each check of the evidence. Passing them all does not mean that the chain itself is trusted."""
     story: Story | None
-    """What the evidence tells; None when a layer failed."""
+    """The registration's verified provenance; None if a check failed."""
     judged: JudgedClaim | None = None
-    """The judgement on this registration alone."""
+    """The audit result for this registration alone."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Audit:
-    """All that an audit found."""
+    """The result of auditing an image or hash, with its registrations and their evidence."""
 
     result: Result
     digest: bytes
@@ -65,17 +65,17 @@ class Audit:
     image: AuditedImage | None
     network_trusted: bool
     claims: tuple[Claim, ...]
-    """Of the image itself or, for an altered copy, of the registered image."""
+    """The registrations of the image itself or, for an altered copy, of its registered original."""
     likeness: Likeness | None = None
-    """The registered image that the perceptual hash led to."""
+    """The visual match, if the image was found by its perceptual hash."""
     judgement: Judgement | None = None
-    """Why the result is what it is."""
+    """The headline and the reasons behind `result`."""
     lookup: Lookup | None = None
-    """Of an image: its `match` is the registered image that perceptual hash or watermark led to, with the comparison."""
+    """The details of the search, including any match by perceptual hash or watermark. None when a hash was audited."""
 
     @property
     def primary(self) -> Claim | None:
-        """Return the claim to tell about: the one that the judgement names, else the oldest."""
+        """The registration to report: the one that decided the result, else the oldest."""
         chosen = None if self.judgement is None else self.judgement.primary
         return next((claim for claim in self.claims if claim.judged is chosen), next(iter(self.claims), None))
 
@@ -96,9 +96,11 @@ async def audit_hash(
     keeper: Keeper | None = None,
     ready: Ready | None = None,
 ) -> Audit:
-    """Audit a pixel hash or file hash. Without a `keeper`, only links from the trusted network's genesis vouch.
+    """Audit a pixel hash or file hash.
 
-    `ready` is the evidence, if `NodeApi.all_evidence` has fetched it, or what `ReadyJudge` found of it.
+    Without a trust store (`keeper`), the only trust anchor is a checkpoint chain from the `trusted` network's
+    genesis. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `ReadyJudge` already
+    verified.
     """
     found = await judge_claims(client, digest, None, trusted=trusted, keeper=keeper, ready=ready)
     return _audit(found, digest, None, trusted)
@@ -131,10 +133,10 @@ async def audit_image(
 
 
 async def portable_proof(client: NodeApi, found: Audit) -> bytes | None:
-    """Return the proof file of the claim that an audit tells about, for whoever has nothing but the genesis.
+    """Return a proof file for the audit's primary registration that can be verified with only the genesis.
 
-    That is the one under the newest link, if it covers the claim; else the evidence that was judged. None when none
-    holds.
+    This is the proof anchored at the newest checkpoint if that covers the registration, and otherwise the
+    audit's own evidence. Return None if there is no valid evidence.
     """
     from ....consensus.audit.proofs import Subject
 
@@ -157,9 +159,9 @@ def audit_proof(
     headers: LightClient | None = None,
     keeper: Keeper | None = None,
 ) -> Audit:
-    """Audit an image by a proof file alone; DecodeError when it is none.
+    """Audit an image offline, against a proof file. Raise DecodeError if the file is malformed.
 
-    Headers that are given count instead of those that the `keeper` has.
+    If `headers` is given, it replaces the headers in the trust store `keeper`.
     """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.judgement import Own, judge
@@ -183,9 +185,9 @@ def check_proof(
     trusted: bytes | None,
     headers: LightClient | None = None,
 ) -> Claim:
-    """Judge one proof file, which may come from anybody; DecodeError when it is none.
+    """Verify one untrusted proof file. Raise DecodeError if it is malformed.
 
-    With ``headers``, its tip must be on that chain.
+    If `headers` is given, the proof's tip must be on that chain.
     """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.judgement import Own, judge_claim

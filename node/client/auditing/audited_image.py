@@ -1,4 +1,4 @@
-"""Opening the image that is audited, with the client's errors for a file that cannot be read."""
+"""Reads and hashes the images to be audited, and raises `UsageError` for files that are not valid images."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ __all__ = ["AuditedImage", "open_image", "read_image", "read_image_file", "read_
 
 
 def open_image(path: Path) -> AuditedImage:
-    """Read and hash an image file; UsageError when it is none, too large or damaged."""
+    """Read and hash an image file. Raise UsageError if it is not an image, is too large or is damaged."""
     return read_image(read_image_file(path), str(path))
 
 
 def read_image_file(path: Path) -> bytes:
-    """Return what an image file holds, at most a byte more than an image may have; OSError."""
+    """Read an image file, stopping one byte past the size limit so that an oversized file can be detected."""
     from ....media.files.bounded_files import read_bounded
     from ....media.pixels.image import MAX_FILE_BYTES
 
@@ -26,7 +26,7 @@ def read_image_file(path: Path) -> bytes:
 
 
 def read_image(data: bytes, name: str) -> AuditedImage:
-    """Hash the bytes of an image file, which errors call `name`; UsageError as in `open_image`."""
+    """Decode and hash an image file's bytes. Raise UsageError, mentioning `name`, if they are not a valid image."""
     from ....media.pixels.image import ImageRejected
 
     try:
@@ -36,7 +36,7 @@ def read_image(data: bytes, name: str) -> AuditedImage:
 
 
 def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageError]:
-    """Read small images, each with its name, as `read_image` does: the plain ones together, in a third of the time."""
+    """Apply `read_image` to (name, bytes) pairs, returning errors as values. Simple PNGs are decoded in bulk."""
     from ....media.pixels.small_pictures import read_together
 
     found: dict[int, AuditedImage | UsageError] = {}

@@ -1,4 +1,4 @@
-"""What a registered batch contains: the pixel hashes of its images, and its seed."""
+"""Fetches the pixel hashes and the seed of a registered batch from a node."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 
 async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:
-    """Return the pixel hashes of a batch, or of a group that the outbox knows; nothing for any other id."""
+    """Return the pixel hashes of a batch, or of all parts of a submission in the outbox. Empty for any other id."""
     parts = [await _pixel_hashes(client, batch) for batch in outbox.parts_of(digest) or (digest,)]
-    # Without one of its parts, a group must not count as verified.
+    # A submission with a missing part must not count as verified.
     return tuple(image for part in parts for image in part) if all(parts) else ()
 
 

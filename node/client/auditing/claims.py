@@ -1,6 +1,6 @@
-"""The registrations of an image: fetched from a node, judged here.
+"""Fetches the evidence for each registration ("claim") of an image, and verifies it against the trust store.
 
-Owns which evidence is asked for, and what of the auditor's own it is held against. The judgement is that of
+This module decides which evidence and headers to request. The verification itself is in
 `consensus.audit.judgement`.
 """
 
@@ -26,20 +26,19 @@ if TYPE_CHECKING:
     from .trust_store import Keeper
 
 Claims: TypeAlias = "dict[bytes, Evidence]"
-"""Proof files and what they hold, the oldest claim first."""
+"""Maps each registration's proof file to its decoded evidence, oldest registration first."""
 
 CLAIMS_MAX: Final = 16
-"""Claims of one image whose evidence is fetched and verified, the oldest first."""
+"""Most registrations of one image whose evidence is fetched and verified, starting with the oldest."""
 
 TIP_TRIES: Final = 3
-"""How often evidence is asked for again because the node's chain was reorganised meanwhile."""
+"""How often to fetch the evidence again if the node's chain is reorganised during the audit."""
 
 
 class Unproven(CheckFailedError):
-    """A node names a registration and hands out something else than evidence of it."""
+    """The node reports a registration, but the evidence that it sends cannot be decoded."""
 
     def __init__(self, reason: str) -> None:
-        """Keep the node's reason."""
         super().__init__(
             f"the node names a registration but cannot prove it: {reason}", advice="ask another node"
         )
@@ -47,21 +46,20 @@ class Unproven(CheckFailedError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedClaims:
-    """The judgement on an image, and the proof file of each claim that it judged."""
+    """The audit result for an image, with the proof file of each of its registrations."""
 
     judgement: Judgement
     proofs: tuple[bytes, ...]
 
 
 Ready: TypeAlias = "tuple[bytes, ...] | JudgedClaims"
-"""The evidence of all claims of an image, or what was found of it."""
+"""Work already done for an image in a bulk audit: its fetched proof files, or the result of verifying them."""
 
 
 class ReadyJudge:
-    """Judges evidence that is at hand as `judge_claims` does, and at once. It reads what the auditor keeps only once."""
+    """Verifies prefetched evidence like `judge_claims`, but without requests, and reads the trust store only once."""
 
     def __init__(self, trusted: bytes | None, keeper: Keeper | None) -> None:
-        """Begin with nothing read."""
         self._trusted = trusted
         self._keeper = keeper
         self._kept: Own | None = None
@@ -69,7 +67,7 @@ class ReadyJudge:
     def judge(
         self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
     ) -> JudgedClaims | None:
-        """Return the judgement; None when there is more to be asked of a node, or to be kept."""
+        """Verify the evidence. Return None if that needs further requests or an update of the trust store."""
         from ....consensus.audit.evidence import Evidence
         from ....consensus.audit.judgement import Result, judge
         from ....consensus.base.errors import DecodeError
@@ -109,14 +107,17 @@ async def judge_claims(
     search: Search | None = None,
     ready: Ready | None = None,
 ) -> JudgedClaims:
-    """Fetch and judge the evidence of every claim of a hash; `subject` is the image in hand, if there is one.
+    """Fetch and verify the evidence for every registration of a hash. `subject` is the audited image, if any.
 
-    Evidence under the tip tells the most, so the auditor's own headers are brought up to that. Where they do not get
-    there, evidence under the newest link is asked for. With `distance` the image itself was not found by `search`. What is
-    `ready` was fetched already, by `NodeApi.all_evidence`, and maybe judged, by `ReadyJudge`.
+    Evidence anchored at the tip is the most complete, so the trust store's headers are synchronised up to the
+    tip. If that fails, evidence anchored at the newest checkpoint is requested instead.
+
+    With `distance`, the hash is that of a visual match, and `search` is the failed search for the image
+    itself. `ready` is evidence that `NodeApi.all_evidence` already fetched, or that `ReadyJudge` already
+    verified.
 
     Raises:
-        Unproven: the node names registrations, and what it hands out for them is no evidence.
+        Unproven: the node reports registrations, but sends no decodable evidence for them.
     """
     from ....consensus.audit.judgement import Own, Result, judge
 
@@ -133,7 +134,7 @@ async def judge_claims(
         claims, missing = await _fetch(client, digest, client.evidence)
     if not claims and distance is None:
         asked = await search_of(client)
-        # Asked again, so that the answer is not older than the height that it names.
+        # Fetch again, so that "not found" is at least as recent as the height that is reported with it.
         claims, missing = await _fetch(client, digest, client.evidence)
         search = None if claims else replace(asked, unproven=missing)
     about = subject or _subject(digest, claims)
@@ -158,9 +159,9 @@ async def _fetch(
     ask: Callable[[bytes, int], Awaitable[bytes]],
     ready: tuple[bytes, ...] | None = None,
 ) -> tuple[Claims, str]:
-    """Return the evidence of all claims that the node can prove, the oldest first, and why it lacks that of others.
+    """Fetch the evidence for a hash's registrations, oldest first. Also return why any is missing.
 
-    The oldest claim decides, so none counts if the node dropped that one.
+    The oldest registration decides the result, so if the node has pruned that one, no evidence is returned.
     """
     from ....consensus.audit.evidence import Evidence
     from ....consensus.base.errors import DecodeError
@@ -173,7 +174,7 @@ async def _fetch(
             proof = await ask(digest, number) if ready is None else ready[number]
             found[proof] = Evidence.decode(proof)
         except NotFoundError as error:
-            # The node has just named this claim: it is registered, but this node dropped what proves it.
+            # The node has just listed this registration, so it exists, but its evidence was pruned.
             missing = error.message
             if number == 0:
                 break
@@ -185,19 +186,19 @@ async def _fetch(
 
 
 def _kept(claims: Claims, keeper: Keeper | None) -> Own | None:
-    """Return what the auditor keeps; None for evidence of another network."""
+    """Load the trust anchors from the trust store. Return None if the evidence is from another network."""
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else keeper.own(genesis)
 
 
 async def _follow(client: NodeApi, digest: bytes, claims: Claims, keeper: Keeper | None) -> Own | None:
-    """Return what the auditor keeps, brought up to the node's chain; None for evidence of another network."""
+    """Synchronise the trust store with the node and return its anchors; None if the evidence is from another network."""
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else await keeper.follow(client, digest, genesis)
 
 
 def _genesis_for(keeper: Keeper | None, claims: Claims) -> Genesis | None:
-    """Return the genesis of the auditor's network, None when no evidence has it."""
+    """Return the genesis of the trust store's network, taken from the evidence; None if no evidence contains it."""
     for evidence in claims.values():
         genesis = genesis_of(evidence)
         if keeper is not None and genesis is not None and genesis.network_id == keeper.network_id:
@@ -206,7 +207,7 @@ def _genesis_for(keeper: Keeper | None, claims: Claims) -> Genesis | None:
 
 
 def genesis_of(evidence: Evidence) -> Genesis | None:
-    """Return the genesis that evidence names, None when it is none: the judgement says so."""
+    """Decode the genesis in the evidence. Return None if it is invalid; verification reports that later."""
     from ....consensus.base.errors import DecodeError
     from ....consensus.params import read_known_genesis
 
@@ -217,7 +218,7 @@ def genesis_of(evidence: Evidence) -> Genesis | None:
 
 
 def _covers(own: Own, claims: Claims) -> bool:
-    """Tell whether headers of one's own lead to the tip of all evidence; then the node need not be asked for more."""
+    """Return whether the stored headers include the anchor block of all the evidence, so that no more are needed."""
     headers = own.headers
     return headers is not None and all(_is_on(headers, item.anchor) for item in claims.values())
 
@@ -228,7 +229,7 @@ def _is_on(headers: LightClient, anchor: SealedHeader) -> bool:
 
 
 def _subject(digest: bytes, claims: Claims) -> Subject:
-    """Return what is asked about when there is only a hash: pixels, or a file."""
+    """Decide from the evidence whether a bare hash is a file hash or a pixel hash."""
     from ....consensus.audit.proofs import Subject
 
     records = [evidence.record.record for evidence in claims.values()]

@@ -1,7 +1,6 @@
-"""A chain of headers of one's own: kept in a file, checked whenever it is read, and brought up to a node's.
+"""Maintains an auditor's own chain of block headers: loads it from a file, synchronises it and saves it.
 
-Owns the file and the questions to a node. What counts is decided by `consensus.audit.light`; a node is asked and not
-believed.
+Every header is validated by `consensus.audit.light`, whether it comes from the file or from a node.
 """
 
 from __future__ import annotations
@@ -22,21 +21,21 @@ if TYPE_CHECKING:
     from ..base.api import NodeApi
 
 PAGE_HEADERS: Final = 2_000
-"""Headers of one answer, about 1 MiB."""
+"""Headers requested at a time, about 1 MiB."""
 
 OVERLAP_HEADERS: Final = 8
-"""Headers below the own tip that are asked for again, to see where the node's chain leaves the own one."""
+"""Headers below the local tip that are requested again, to find where the node's chain forks from the local one."""
 
 
 MAX_FILE_BYTES: Final = 2**32
-"""Of a headers file, which is held in memory: some eight million headers."""
+"""Largest headers file that is loaded into memory: about eight million headers."""
 
 
 class HeaderChain:
-    """A light client and what it takes to show its best chain to others."""
+    """A light client together with the header proofs needed to export its best chain as a file."""
 
     def __init__(self, genesis: Genesis, client: LightClient | None = None) -> None:
-        """Start with the genesis, or go on with a client of its network."""
+        """Start at the genesis, or continue with an existing light client of the same network."""
         from ....consensus.audit.light import LightClient
 
         self.client: LightClient = client or LightClient.from_genesis(genesis)
@@ -45,11 +44,11 @@ class HeaderChain:
 
     @classmethod
     def read(cls, path: Path, *, now_ms: int) -> Self:
-        """Read a file and check all of it.
+        """Load a headers file and validate every header.
 
         Raises:
-            UsageError: it is no headers file.
-            CheckFailedError: a header in it does not hold.
+            UsageError: the file is not a headers file.
+            CheckFailedError: a header is invalid.
         """
         from ....consensus.audit.proof_files import decode_headers_file
         from ....consensus.base.errors import ConsensusError, DecodeError
@@ -66,7 +65,7 @@ class HeaderChain:
         return chain
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> None:
-        """Take a header; ConsensusError when it does not hold."""
+        """Validate and add a header. Raise ConsensusError if it is invalid."""
         from ....consensus.audit.state_proof import ROLES_ROOT
 
         node = self.client.accept(item, now_ms=now_ms)
@@ -75,7 +74,7 @@ class HeaderChain:
             self._roles.setdefault((item.sub_roots[ROLES_ROOT], node.producer), item.role)
 
     def encode(self) -> bytes:
-        """Return the file of the best chain: each role proof once, where it is needed first."""
+        """Encode the best chain as a headers file. Each role proof is included only where it is first needed."""
         from ....consensus.audit.light import ProvenHeader
         from ....consensus.audit.proof_files import encode_headers_file
         from ....consensus.audit.state_proof import ROLES_ROOT
@@ -91,10 +90,10 @@ class HeaderChain:
         return encode_headers_file(self.client.genesis, items)
 
     async def follow(self, node: NodeApi, *, now_ms: int, progress: Callable[[int], None]) -> None:
-        """Take what a node shows, from below the own tip on; step further back when its chain leaves the own one.
+        """Download and validate the node's headers, starting just below the local tip, or further back after a fork.
 
         Raises:
-            CheckFailedError: the node shows a header that does not hold.
+            CheckFailedError: the node sent an invalid header.
         """
         from ....consensus.audit.proof_files import decode_frames
         from ....consensus.base.errors import ConsensusError, Temporary
@@ -145,7 +144,7 @@ async def sync_headers(
 
 
 def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> None:
-    """Check that headers are those of the network that counts; CheckFailedError otherwise."""
+    """Raise CheckFailedError if the headers belong to a different network than the trusted one."""
     found = chain.client.genesis.network_id
     if trusted is not None and found != trusted:
         raise CheckFailedError(f"headers of {source}: network", expected=trusted.hex(), got=found.hex())
@@ -156,7 +155,7 @@ def _refused(source: str, error: ConsensusError) -> CheckFailedError:
 
 
 def _content(path: Path) -> bytes:
-    """Return a headers file, and only the beginning of any other file."""
+    """Read a headers file. If its magic bytes are wrong, return only those, so that decoding fails cheaply."""
     from ....consensus.audit.proof_files import HEADERS_MAGIC
 
     with path.open("rb") as file:

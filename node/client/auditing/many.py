@@ -1,7 +1,7 @@
-"""Many images and hashes, audited one after another through one client.
+"""Audits many images and hashes through one client, and yields the results in order.
 
-Owns the order of the work: while some images are judged, the next ones are read in a thread, and the node is asked for
-the evidence of all of them at once.
+The work is pipelined: while one group of images is verified, the next group is read in a thread and its
+evidence is fetched in a single request.
 """
 
 from __future__ import annotations
@@ -28,35 +28,35 @@ if TYPE_CHECKING:
     from .trust_store import Keeper
 
 GROUP_MAX: Final = 64
-"""Images in one request."""
+"""Most images whose evidence is fetched in one request."""
 
 GROUP_SECONDS: Final = 0.5
-"""Images that take longer to come are read in smaller groups."""
+"""If reading a group of images takes longer than this, the next group is half as large."""
 
 GROUP_PIXELS_MAX: Final = 1 << 26
-"""Bytes of pixels after which a group is full."""
+"""A group of images is closed once it holds this many bytes of pixels and files."""
 
 Item: TypeAlias = AuditedImage | bytes | ClientError
-"""An image, a hash, or why there is neither."""
+"""An input after reading: a decoded image, a hash, or the error from reading it."""
 
 
 Given: TypeAlias = "tuple[str, Item, Ready | None]"
-"""Its name, what it holds, and the evidence if that was to be had."""
+"""An input's name, its content, and its prefetched evidence if there is any."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Audited:
-    """One of many: what its audit found, or why there was none."""
+    """The result for one input of a bulk audit: its `audit`, or the `error` that prevented one."""
 
     name: str
-    """See `Asked`."""
+    """The input's path or hash, or "image N" if input number N was given as bytes."""
     audit: Audit | None
     error: ClientError | None = None
-    """It cannot be read, or the node names a registration that it does not prove."""
+    """Set if the input cannot be read, or if the node reports a registration that it cannot prove."""
 
     @property
     def exit_code(self) -> ExitCode:
-        """Return what a shell would be told of this one alone."""
+        """The exit code that `facechain audit` would return for this input alone."""
         if self.audit is not None:
             return self.audit.result.exit_code
         return ExitCode.FAILED if self.error is None else self.error.exit_code
@@ -65,7 +65,7 @@ class Audited:
 async def audit_each(
     client: NodeApi, asked: Iterator[Asked], *, trusted: bytes | None, keeper: Keeper | None
 ) -> AsyncGenerator[Audited, None]:
-    """Yield an answer for each; a ClientError when the node fails, which would fail the next ones as well."""
+    """Yield a result for each input. A failure of the node raises ClientError, since it would affect all of them."""
     groups = _Groups(client, asked)
     ahead = asyncio.ensure_future(groups.next())
     try:
@@ -80,7 +80,7 @@ async def audit_each(
         ahead.cancel()
         await asyncio.wait([ahead])
         if not ahead.cancelled():
-            ahead.exception()  # or asyncio complains that nobody looked at it
+            ahead.exception()  # avoids "exception was never retrieved"
         if isinstance(asked, Generator):
             asked.close()
 
@@ -107,9 +107,9 @@ async def _audit_one(
 
 
 def _judge_some(group: Sequence[Given], trusted: bytes | None, keeper: Keeper | None) -> list[Given]:
-    """Judge the evidence that is at hand, up to the first of which more has to be asked.
+    """Verify a group's prefetched evidence, and stop after the first item that needs further requests.
 
-    What the node answers to that, such as the headers of new blocks, the following ones need as well.
+    The following items probably need the same responses, such as the headers of new blocks.
     """
     judge = ReadyJudge(trusted, keeper)
     judged: list[Given] = []
@@ -127,7 +127,7 @@ def _judge_some(group: Sequence[Given], trusted: bytes | None, keeper: Keeper | 
 
 
 class _Groups:
-    """Images that are read together, and whose evidence is fetched in one request."""
+    """Reads the inputs in groups, and fetches each group's evidence in one request."""
 
     def __init__(self, client: NodeApi, asked: Iterator[Asked]) -> None:
         self._client = client
@@ -135,9 +135,9 @@ class _Groups:
         self._size = 1
 
     async def next(self) -> list[Given]:
-        """Return the next images, each with its evidence if that was to be had; none at the end.
+        """Return the next group of inputs with their prefetched evidence; an empty list at the end.
 
-        Groups grow as long as images come quickly, so that nobody waits for an answer because the next image is late.
+        Groups grow only while inputs arrive quickly, so that a slow input does not delay earlier results.
         """
         started = time.monotonic()
         items = await in_thread(_read_some, self._asked, self._size)
@@ -154,14 +154,14 @@ class _Groups:
 
 
 def _digest(found: Item) -> bytes | None:
-    """Return the hash that is looked for, None for what cannot be read."""
+    """Return the hash to look up for an input; None if the input could not be read."""
     if isinstance(found, ClientError):
         return None
     return found if isinstance(found, bytes) else found.digest
 
 
 def _read_some(asked: Iterator[Asked], count: int) -> list[tuple[str, Item]]:
-    """Return the next items with what they hold, fewer at the end and after a large image."""
+    """Read and decode up to `count` inputs, stopping early once they take `GROUP_PIXELS_MAX` bytes."""
     from ....media.pixels.plain_png import may_be_plain
 
     found: list[tuple[str, Item | ImageFile]] = []
@@ -183,7 +183,7 @@ def _read_some(asked: Iterator[Asked], count: int) -> list[tuple[str, Item]]:
 
 
 def _bytes_held(item: Item | ImageFile) -> int:
-    """Return how much memory an image takes until it is judged."""
+    """Return how many bytes an input occupies in memory until it is verified."""
     if isinstance(item, ImageFile):
         return len(item.data)
     return len(item.pixels.rgb) + len(item.data) if isinstance(item, AuditedImage) and item.pixels else 0

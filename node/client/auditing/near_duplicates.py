@@ -1,7 +1,7 @@
-"""Which registered image a copy was made from.
+"""Finds the registered original of a copied image, by a perceptual hash search on a node.
 
-Owns the question to the node and what is believed of its answer. The node only nominates: each image that it sends is
-checked against the registered hashes and compared here.
+The node only suggests candidates. Each file that it sends is checked against the registered hashes and
+compared locally.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ class Likeness:
     """A registered image that the audited one is a copy of, or resembles."""
 
     distance: int
-    """Differing bits of the perceptual hashes, of 256."""
+    """The Hamming distance between the two 256-bit perceptual hashes."""
     recomputed: bool
-    """From the registered pixels; False when the node does not hold the image, so that it is the node's word."""
+    """Whether `distance` was computed locally from the registered file. If False, it is only the node's claim."""
     pixel_hash: bytes
     file_hash: bytes
     change: str = ""
     """The query transform that matched, such as `mirrored`; empty when the image matched as it is."""
     threshold: int = 0
-    """Greatest distance at which this counts."""
+    """The largest `distance` that counts as a match."""
     comparison: Comparison | None = None
-    """None when the node does not hold the image."""
+    """The result of the pixel comparison; None if the node does not have the registered file."""
 
     @property
     def is_confirmed(self) -> bool:
@@ -54,7 +54,7 @@ class NearDuplicates:
     is_complete: bool = True
     """False when the node searched only a part of its chain, so that finding nothing proves nothing."""
     scanned: int = 0
-    """Registered images that the node searched."""
+    """The number of registered images that the node searched."""
 
 
 async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> NearDuplicates:
@@ -63,7 +63,8 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> NearDu
     if not readings:
         return NearDuplicates()
     asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
-    # One request has one distance for all hashes but the first, so the hash as viewers show it takes another.
+    # A request has one distance for all hashes but the first, so the hash of the displayed orientation needs
+    # its own.
     alone = [item for item in asked[1:] if item[0] == image.shown]
     found = await client.search_looks([item for item in asked if item not in alone], limit=LOOKS_ASKED)
     for item in alone:
@@ -80,7 +81,7 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> NearDu
 
 
 async def find_likeness(client: NodeApi, image: AuditedImage) -> Likeness | None:
-    """Return `NearDuplicates.best` alone, which does not tell whether the search was complete."""
+    """Return only the best match of `search_near_duplicates`, without the flag for a complete search."""
     return (await search_near_duplicates(client, image)).best
 
 
@@ -93,7 +94,7 @@ async def compare_registered(
 
 
 def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: bytes | None) -> Likeness | None:
-    """Check a candidate by its file; None when that is not the registered one, or not as near as the node said."""
+    """Compare the image with a candidate's file. Return None if the file or the distance is not what the node claimed."""
     from ....media.pixels.perceptual import hamming, perceptual_hash
 
     distance, reference = match.distance, None

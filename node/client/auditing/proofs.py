@@ -1,4 +1,4 @@
-"""Proof files: fetching the one that proves an audit's answer, and verifying one without a node."""
+"""Fetches the proof file for an audit's result, and verifies proof files offline."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class NoProof(NotFoundError):
-    """An audit's answer has no proof file; the message says why."""
+    """No proof file is available for the audit's result; the message says why."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,17 +30,17 @@ class Proof:
     """A proof that an image is registered, or that it is not."""
 
     content: bytes
-    """The file, for `verify_proof` and `facechain verify`."""
+    """The bytes of the proof file, for `verify_proof` and `facechain verify`."""
     absence: JudgedAbsence | None = None
-    """What it shows, if it is a proof of absence."""
+    """The verified result if this is a proof that the image is not registered; otherwise None."""
     awaits_checkpoint: bool = False
-    """No checkpoint covers the registration yet, so the file verifies elsewhere only with headers."""
+    """True if no checkpoint covers the registration yet, so that others need block headers to verify the file."""
 
 
 async def fetch_proof(
     client: NodeApi, found: Audit, *, trusted: bytes | None, keeper: Keeper | None
 ) -> Proof:
-    """Return the proof of an audit's answer; see `AsyncNodeClient.proof`."""
+    """Fetch the proof file for an audit's result; see `AsyncNodeClient.proof`."""
     if found.claims:
         content = await portable_proof(client, found)
         if content is None:
@@ -66,18 +66,20 @@ def verify_proof(
     headers: Path | None = None,
     data_dir: Path | None = None,
 ) -> Audit | JudgedAbsence:
-    """Verify a proof file without a node. Either answer has a `result`; a `JudgedAbsence` is that of a proof of absence.
+    """Verify a proof file without a node. Return a `JudgedAbsence` for a proof of absence, else an `Audit`.
+
+    Both have a `result`.
 
     Args:
         image: the image file, or its bytes.
         proof: the proof file, or its bytes.
-        network: the network to trust, by its genesis file or its id in hex; else that of the data directory.
+        network: the network to trust, as its genesis file or its id in hex. Default: the data directory's.
         headers: a file from `facechain headers sync` that the proof's tip must be on.
         data_dir: a data directory, whose trust store is consulted and updated.
 
     Raises:
-        UsageError: a file is not what it should be.
-        CheckFailedError: the headers are invalid, or of another network.
+        UsageError: a file is malformed.
+        CheckFailedError: the headers are invalid, or belong to another network.
     """
     from ....consensus.audit.absence_file import MAX_FILE_BYTES, is_absence_file
     from ....consensus.base.errors import DecodeError

@@ -1,4 +1,4 @@
-"""A node's chain as an auditor sees it: the node supplies evidence and candidates, and everything is checked here."""
+"""Looks an image up through a remote node. The node supplies evidence and candidates, which are verified locally."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, kw_only=True)
 class RemoteRegistry:
-    """The client's `media.verdict.lookup.Registry`, for one image."""
+    """Implements `media.verdict.lookup.Registry` for one image, by requests to a node."""
 
     client: NodeApi
     image: AuditedImage
@@ -34,12 +34,12 @@ class RemoteRegistry:
     """Evidence for `image.digest` that was fetched already."""
     trustmarks: TrustMarkReader | None = None
     proofs: dict[bytes | None, tuple[bytes, ...]] = field(default_factory=dict)
-    """The proof files that were judged, by the candidate's pixel hash; those of the image itself under None."""
+    """The verified proof files, keyed by the candidate's pixel hash, or by None for the image itself."""
     likeness: Likeness | None = None
-    """What the visual search found."""
+    """The best match of the perceptual hash search, once that has run."""
 
     async def judge_exact(self) -> Judgement:
-        """Judge the registrations of the pixels, or for a lossy format those of the file."""
+        """Audit the registrations of the pixel hash. For a lossy format, fall back to those of the file hash."""
         image = self.image
         found = await self._judge(image.digest, image.subject, self.ready)
         search = found.judgement.search
@@ -49,7 +49,6 @@ class RemoteRegistry:
         return found.judgement
 
     async def judge_original(self, candidate: Candidate) -> Judgement:
-        """Judge the registrations of a candidate."""
         file_hash = None if candidate.comparison is None else candidate.file_hash
         found = await self._judge(
             candidate.pixel_hash, Subject(pixel_hash=candidate.pixel_hash, file_hash=file_hash)
@@ -58,11 +57,9 @@ class RemoteRegistry:
         return found.judgement
 
     async def read_watermark(self) -> Watermark | None:
-        """Return the image's watermark."""
         return await in_thread(self.image.read_watermark, self.trustmarks)
 
     async def named_by(self, code: bytes) -> list[Candidate]:
-        """Return the images that the node has under a watermark."""
         try:
             found = await self.client.watermarked(code)
         except NotFoundError:  # a node of release 0.1.0 has no such route
@@ -74,7 +71,7 @@ class RemoteRegistry:
         ]
 
     async def search_visually(self) -> VisualSearch:
-        """Ask the node for near perceptual hashes, and compare those images here."""
+        """Ask the node for images with a close perceptual hash, and compare them with this image locally."""
         found = await search_near_duplicates(self.client, self.image)
         self.likeness = found.best
         if (near := found.best) is None:
@@ -98,7 +95,6 @@ class RemoteRegistry:
         )
 
     async def has_manifest_of(self, candidate: Candidate) -> bool:
-        """Tell whether the image carries the manifest of a candidate's file."""
         if not await in_thread(lambda: self.image.manifests):
             return False
         reference = await self.client.image_object(candidate.file_hash)

@@ -1,4 +1,4 @@
-"""The proof of a key's role: asked of a node, or read from a file, and judged for one height."""
+"""Fetches and verifies proofs that a key held a role at a given height."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedRole:
-    """What a role proof says about one height."""
+    """A verified role proof, and whether it shows that the key held the role at `height`."""
 
     file: RoleFile
     verdict: RoleVerdict
@@ -29,11 +29,11 @@ class JudgedRole:
     held: bool
     network_trusted: bool
     vouched: bool = True
-    """Something of one's own vouches for the block that the proof stands on, or its word is taken."""
+    """False if a trust anchor was required for the proof's block and none covers it."""
 
 
 async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
-    """Ask a node for a role proof; CheckFailedError when it is one of something else."""
+    """Fetch a role proof from a node. Raise CheckFailedError if it is malformed, or for another role or key."""
     from ....consensus.audit.proof_files import RoleFile
     from ....consensus.audit.state_proof import RoleProof
     from ....consensus.base.errors import DecodeError
@@ -58,7 +58,10 @@ def fetch(role: str, key: bytes, *, api: str, data_dir: DataDir) -> RoleFile:
 def fetch_with_headers(
     role: str, key: bytes, keeper: Keeper | None, *, api: str, data_dir: DataDir
 ) -> tuple[RoleFile, LightClient | None]:
-    """Return a role proof, and the auditor's own headers, brought up to it; None for another network, or none named."""
+    """Fetch a role proof, and the trust store's headers after synchronising them with the node.
+
+    The headers are None if there is no trust store, or if the node is on another network.
+    """
     from ....consensus.params import Genesis
 
     async def ask(node: NodeApi) -> tuple[RoleFile, LightClient | None]:
@@ -88,12 +91,12 @@ def judge_role(
     headers: HeaderChain | LightClient | None,
     must_vouch: bool = False,
 ) -> JudgedRole:
-    """Check a role file and ask it about a height (default: its own block's).
+    """Verify a role proof, and evaluate it at `height`, by default that of the proof's own block.
 
-    With `must_vouch`, headers have to reach its block; otherwise its word is taken where there are none.
+    With `must_vouch`, the result's `vouched` is False unless `headers` reach the proof's block.
 
     Raises:
-        CheckFailedError: it does not hold, or does not reach the height.
+        CheckFailedError: the proof is invalid, or does not cover the height.
     """
     from ....consensus.audit.light import LightClient
     from ....consensus.audit.proof_files import verify_role_file

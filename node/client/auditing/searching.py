@@ -1,6 +1,6 @@
-"""Who was asked for an image that was not found, and how much of the chain that node has, by its own status.
+"""Records the state of the node on which an image was not found: its height, peers, clock and pruning.
 
-Owns the reading of the status. What it means for the answer is the judgement of `consensus.audit.search`.
+`consensus.audit.search` uses this to decide whether "not found" is reliable.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 async def search_of(client: NodeApi) -> Search:
-    """Return what the node says of itself now. Fields that older releases do not have are taken as no trouble."""
+    """Fetch the node's status as a `Search`. Fields that older releases lack get harmless defaults."""
     from ....consensus.audit.search import Search
 
     status = await client.status()

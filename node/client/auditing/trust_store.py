@@ -1,7 +1,7 @@
-"""What an auditor keeps of a network between audits: the newest link, and the end of a chain of headers.
+"""The trust store, which keeps a network's newest checkpoint and its latest block headers between audits.
 
-Owns the files, and the questions to a node that bring them up to date. A node is asked and not believed: headers and
-links are checked (`consensus.audit.light`, `consensus.audit.checkpoint_chain`).
+It is updated from a node, which is not trusted: headers and checkpoints are verified by
+`consensus.audit.light` and `consensus.audit.checkpoint_chain`.
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ if TYPE_CHECKING:
     from ..base.api import NodeApi
 
 HEADERS_KEPT: Final = 1_000
-"""Headers that are kept. A file of them takes 160 kB, and ten milliseconds to read."""
+"""How many of the latest headers are stored. They take 160 kB, and ten milliseconds to read."""
 
 HEADERS_FOLLOWED_MAX: Final = 50_000
-"""Headers that one audit fetches and checks at most, some 20 MB and ten seconds of work."""
+"""Most headers that one audit fetches and validates: about 20 MB and ten seconds of work."""
 
 
 class Keeper:
-    """The files of one network. Headers are read again only when the file is another, so one audit at a time may use it."""
+    """The trust store of one network. It caches the headers in memory, so only one audit at a time may use it."""
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
-        """Keep them in `folder`, which need not be there."""
+        """Keep the network's files in `folder`, which need not exist yet."""
         self.network_id = network_id
         self._links = folder / f"{network_id.hex()}.link"
         self._headers = folder / f"{network_id.hex()}.headers"
         self._held: tuple[tuple[int, int], LightClient] | None = None
 
     def own(self, genesis: Genesis | None = None) -> Own:
-        """Return what is kept; headers only with the genesis of the network, which they go on from."""
+        """Load the stored trust anchors. Headers are included only if the network's `genesis` is given."""
         from ....consensus.audit.judgement import Own
 
         headers = None
@@ -51,15 +51,16 @@ class Keeper:
         return Own(network_id=self.network_id, headers=headers, seen=self._read_link())
 
     def remember(self, seen: SeenLink | None) -> None:
-        """Keep the newest link, if it is new."""
+        """Store the newest verified checkpoint, if it differs from the stored one."""
         if seen is not None and seen != self._read_link():
             write_durably(self._links, seen.encode())
 
     async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> Own:
-        """Return what is kept, its headers brought up to the node's chain as far as that holds.
+        """Synchronise the stored headers with the node as far as they are valid, and return the trust anchors.
 
-        Where there are none yet, or too old ones, the newest link is the start, and without links the genesis. For
-        links, the node is asked about an image that it knows, by its hash; without one there are no links.
+        If there are no headers yet, or they are too old, start at the newest checkpoint, or else at the
+        genesis. The checkpoint chain comes with the evidence for the registered hash `digest`, so without a
+        `digest` no checkpoint is used.
         """
         from ....consensus.audit.judgement import Own
         from ....consensus.audit.light import LightClient
@@ -73,7 +74,7 @@ class Keeper:
                 headers, seen = await _start_at_link(node, digest, genesis, seen)
             headers = headers or LightClient.from_genesis(genesis)
         if height - headers.tip.height <= HEADERS_FOLLOWED_MAX:
-            # What was taken before a failure is good, and the judgement says where it ends.
+            # Headers accepted before a failure remain valid, and the audit reports how far they reach.
             with suppress(ClientError):
                 chain = HeaderChain(genesis, headers)
                 await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
@@ -93,11 +94,11 @@ class Keeper:
                 kept = KeptHeaders.decode(self._headers.read_bytes())
                 self._held = stamp, LightClient.from_kept(genesis, kept)
         except (FileNotFoundError, ConsensusError):
-            return None  # a damaged file is made anew from what a node proves
+            return None  # a damaged file is rebuilt from the node's headers
         return self._held[1]
 
     def _stamp(self) -> tuple[int, int]:
-        """Return what changes when the file is replaced."""
+        """Return the inode and modification time of the headers file, which change when it is replaced."""
         found = self._headers.stat()
         return found.st_ino, found.st_mtime_ns
 
@@ -110,7 +111,7 @@ class Keeper:
         except FileNotFoundError:
             return None
         except DecodeError as error:
-            # Without it a forged chain might pass, so that is for a person to decide.
+            # Without the stored checkpoint a forged chain might pass, so the user must decide.
             raise UsageError(
                 f"{self._links}: {error.what}",
                 expected=error.expected,
@@ -133,7 +134,7 @@ def trusted_network(named: Path | bytes | None, data_dir: DataDir | None) -> byt
 
 
 def read_network(named: Path | str | None, data_dir: DataDir | None) -> bytes | None:
-    """Return `trusted_network` for a program's argument, in which text is an id in hex; UsageError if it is invalid."""
+    """Like `trusted_network`, but accept the id as a hex string, and raise UsageError for invalid input."""
     from ....consensus.base.errors import DecodeError
     from .asked import read_digest
 
@@ -151,7 +152,7 @@ def trust_store(network_id: bytes | None, data_dir: DataDir) -> Keeper | None:
 async def _start_at_link(
     node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
 ) -> tuple[LightClient | None, SeenLink | None]:
-    """Return a light client that begins with the newest link, and that link; None and what was seen without one."""
+    """Return a light client that starts at the newest checkpoint, and that checkpoint; or (None, `seen`) on failure."""
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
     from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.light import LightClient
@@ -170,7 +171,7 @@ async def _start_at_link(
 
 
 async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) -> TrustedStart:
-    """Gather what the rules need of the blocks before the last link's; the light client checks it."""
+    """Fetch the earlier headers that a light client needs in order to start at the evidence's last checkpoint."""
     from ....consensus.apply import genesis_block
     from ....consensus.audit.light import TrustedStart
     from ....consensus.audit.proof_files import decode_frames
@@ -187,7 +188,8 @@ async def _trusted_start(node: NodeApi, evidence: Evidence, genesis: Genesis) ->
     path: tuple[bytes, ...] = ()
     if height > 1:
         first = SealedHeader.decode(await node.sealed_header((await node.block(1)).hash)).header
-        # Block 1 is the sibling of block 0 in the history, so their paths differ in that one hash.
+        # Blocks 0 and 1 are siblings in the history tree, so their Merkle paths differ only in the first
+        # hash.
         path = (merkle.leaf_hash(zero.hash), *evidence.genesis_path[1:])
     return TrustedStart(
         sealed=link.sealed,

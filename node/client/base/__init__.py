@@ -1,1 +1,1 @@
-"""Requests to a node's HTTP API, its answers as typed values, and the errors of the client."""
+"""The low-level client: HTTP requests to a node, its responses as typed values, and the client's errors."""

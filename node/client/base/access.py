@@ -1,4 +1,4 @@
-"""How a command, or another short program, gets at a node: its token, and one question after which all is closed."""
+"""Finds a node's API tokens, and runs a single request from blocking code such as a command."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ def ask_node(
     *,
     as_admin: bool = False,
 ) -> Result:
-    """Run `action` with a client of the node at `api` and return what it returns; `as_admin`: with the operator's token."""
+    """Open a client of the node at `api`, run `action` with it, and return the result.
+
+    With `as_admin`, authenticate with the operator's token instead of the API token.
+    """
 
     async def run() -> Result:
         token = admin_token(data_dir) if as_admin else api_token(data_dir)

@@ -1,4 +1,4 @@
-"""Where a node's API is."""
+"""Validates the URL of a node's HTTP API, and defines its default."""
 
 import re
 from typing import Final
@@ -9,11 +9,11 @@ from .errors import UsageError
 API_VARIABLE: Final = "FACECHAIN_API"
 DATA_DIR_VARIABLE: Final = "FACECHAIN_DATA_DIR"
 DEFAULT_API: Final = "http://127.0.0.1:7441"
-"""Where a node's API listens unless it is told otherwise."""
+"""The default address of a node's HTTP API."""
 
 
 def base_url(api: str) -> str:
-    """Return the URL without a slash at the end; `HOST:PORT` alone means http. UsageError otherwise."""
+    """Normalise a node's address to a URL without a trailing slash, or raise UsageError. The default scheme is http."""
     text = api if "://" in api else f"http://{api}"
     try:
         parts = urlsplit(text)
@@ -23,7 +23,7 @@ def base_url(api: str) -> str:
     except ValueError:
         good = False
     if not good:
-        # A password with an unescaped slash is one way to get here, so hide all that could be one.
+        # The cause may be a password with an unescaped slash, so hide everything that could be a password.
         shown = re.sub(r"^(\w+:/+)?.*@", r"\1", api, flags=re.DOTALL)
         raise UsageError(
             "address of the node", expected="a URL such as http://127.0.0.1:7441", got=repr(shown)

@@ -1,7 +1,7 @@
-"""What a node's HTTP API answers, as typed values.
+"""Parses the JSON responses of a node's HTTP API (/v1) into typed values.
 
-Owns the names and types of the answers' fields (version /v1) and refuses answers without them: whatever
-listens at the address may not be a node. Fields that are not named here may come and go.
+Missing or mistyped fields raise `AnswerError`, because the server at the address may not be a node. Unknown
+fields are ignored.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ SHOWN_CHARACTERS: Final = 60
 
 
 class AnswerError(CheckFailedError):
-    """The answer is not what a node of this version says."""
+    """A response does not have the form that a node of this version sends."""
 
     def __init__(self, what: str, *, expected: str, got: object) -> None:
-        """`what` names the answer or the field."""
+        """`what` names the response, or the field in it, that is malformed."""
         text = repr(got)
         short = text if len(text) <= SHOWN_CHARACTERS else f"{text[:SHOWN_CHARACTERS]}…"
         super().__init__(
@@ -33,26 +33,26 @@ class AnswerError(CheckFailedError):
 
 
 class Receipt(StrEnum):
-    """How far a statement has come; each level includes the ones before."""
+    """A statement's progress towards the chain, in order. `SEALED` means included in a block."""
 
     QUEUED = "queued"
     RELAYED = "relayed"
     SEALED = "sealed"
     CONFIRMED = "confirmed"
     REFUSED = "refused"
-    """Dropped: it will not be sealed as it is. No level, but what a node says instead of one."""
+    """The node dropped the statement, and will not include it in a block."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fields:
-    """A JSON object whose fields are read with their types; AnswerError on another type."""
+    """Typed access to the fields of a JSON object. A wrong type raises AnswerError, which mentions `what`."""
 
     what: str
     content: Mapping[str, Any]
 
     @classmethod
     def of(cls, what: str, value: object) -> Self:
-        """Require a JSON object."""
+        """Wrap a parsed JSON value. Raise AnswerError if it is not an object."""
         if not isinstance(value, dict):
             raise AnswerError(what, expected="a JSON object", got=value)
         return cls(what, value)
@@ -64,74 +64,64 @@ class Fields:
         return value
 
     def is_null(self, name: str) -> bool:
-        """Tell whether the field is null or not there."""
+        """Return whether the field is null or missing."""
         return self.content.get(name) is None
 
     def text(self, name: str) -> str:
-        """Return a string."""
         value: str = self._get(name, "a string", str)
         return value
 
     def optional_text(self, name: str) -> str | None:
-        """Return a string, None for null."""
         return None if self.is_null(name) else self.text(name)
 
     def flag(self, name: str) -> bool:
-        """Return a boolean."""
         value: bool = self._get(name, "true or false", bool)
         return value
 
     def number(self, name: str) -> int:
-        """Return a whole number that is not negative."""
+        """Return the field as a non-negative integer."""
         value: int = self._get(name, "a whole number", int)
         if value < 0:
             raise AnswerError(f"{self.what}: {name}", expected="a whole number", got=value)
         return value
 
     def optional_number(self, name: str) -> int | None:
-        """Return a whole number, None for null."""
         return None if self.is_null(name) else self.number(name)
 
     def hash(self, name: str) -> bytes:
-        """Return 32 bytes given as hex."""
+        """Return the field, which must be 64 hex digits, as 32 bytes."""
         return _hash(self.content.get(name), f"{self.what}: {name}")
 
     def optional_hash(self, name: str) -> bytes | None:
-        """Return 32 bytes given as hex, None for null."""
         return None if self.is_null(name) else self.hash(name)
 
     def receipt(self, name: str) -> Receipt:
-        """Return how far a statement has come."""
         value = self.text(name)
         if value not in Receipt.__members__.values():
             raise AnswerError(f"{self.what}: {name}", expected=" or ".join(Receipt), got=value)
         return Receipt(value)
 
     def numbers(self, name: str) -> tuple[int, ...]:
-        """Return a list of whole numbers."""
         found = tuple(self.items(name))
         if not all(type(item) is int for item in found):
             raise AnswerError(f"{self.what}: {name}", expected="whole numbers", got=found)
         return found
 
     def items(self, name: str) -> list[Any]:
-        """Return a list."""
         value: list[Any] = self._get(name, "a list", list)
         return value
 
     def objects(self, name: str) -> list[Fields]:
-        """Return a list of objects."""
         return [Fields.of(f"{self.what}: {name}", item) for item in self.items(name)]
 
     def hashes(self, name: str) -> tuple[bytes, ...]:
-        """Return a list of 32 bytes each."""
         return tuple(_hash(item, f"{self.what}: {name}") for item in self.items(name))
 
 
 def _hash(value: object, what: str) -> bytes:
     try:
         if isinstance(value, str) and len(value) == 2 * HASH_BYTES:
-            found = bytes.fromhex(value)  # skips blanks
+            found = bytes.fromhex(value)  # fromhex skips whitespace
             if len(found) == HASH_BYTES:
                 return found
     except ValueError:
@@ -141,7 +131,7 @@ def _hash(value: object, what: str) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
-    """GET /v1/status."""
+    """A node's network, tip and synchronisation state, from `GET /v1/status`."""
 
     network_id: bytes
     name: str
@@ -149,11 +139,11 @@ class NodeStatus:
     tip: bytes
     syncing: bool
     content: Mapping[str, Any]
-    """All of the answer."""
+    """The complete JSON response."""
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
+        """Parse the JSON response."""
         fields = Fields.of("status", value)
         return cls(
             network_id=fields.hash("network_id"),
@@ -167,17 +157,16 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Account:
-    """GET /v1/accounts/{public key}."""
+    """A key's roles and next sequence number, from `GET /v1/accounts/{public key}`."""
 
     key: bytes
     roles: tuple[str, ...]
-    """Held at the next height."""
+    """The roles that the key holds at the next block's height."""
     next_sequence: int
-    """Counts the statements in the node's mempool."""
+    """The sequence number for the key's next statement, counting those in the node's mempool."""
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("account", value)
         return cls(
             key=fields.hash("key"),
@@ -188,21 +177,20 @@ class Account:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleHolding:
-    """One entry of GET /v1/roles."""
+    """The history of one role of one key, from `GET /v1/roles`."""
 
     role: str
     key: bytes
     held: bool
-    """At the height that was asked about."""
+    """Whether the key holds the role at the requested height."""
     intervals: tuple[tuple[int, int | None], ...]
-    """Heights [from, until); until is None for as long as nobody revokes."""
+    """The height ranges [from, until) in which the key held the role; `until` is None if it was not revoked."""
     suspect_since: int | None
     name: str | None = None
-    """What administrators call the key."""
+    """The name that administrators gave the key."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
         return cls(
             role=fields.text("role"),
             key=fields.hash("key"),
@@ -217,7 +205,7 @@ class RoleHolding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Roles:
-    """GET /v1/roles."""
+    """The roles of all keys at one height, from `GET /v1/roles`."""
 
     height: int
     entries: tuple[RoleHolding, ...]
@@ -225,7 +213,6 @@ class Roles:
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("roles", value)
         entries = tuple(RoleHolding.of(item) for item in fields.objects("entries"))
         return cls(height=fields.number("at_height"), entries=entries, content=fields.content)
@@ -233,7 +220,7 @@ class Roles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposal:
-    """One entry of GET /v1/proposals."""
+    """An administrators' proposal, such as granting a role, from `GET /v1/proposals`."""
 
     id: bytes
     action: str
@@ -243,15 +230,14 @@ class Proposal:
     height: int
     approvals: tuple[bytes, ...]
     effective_height: int | None
-    """Block in which the quorum was reached; None while open."""
+    """The height at which the proposal reached its quorum; None while it is open."""
     name: str | None = None
-    """What it calls the key."""
+    """The name that the proposal gives the key."""
     quorum: int | None = None
-    """How many administrators shall decide, with the action `quorum`."""
+    """The proposed new quorum, if the action is `quorum`."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
         return cls(
             id=fields.hash("id"),
             action=fields.text("action"),
@@ -268,7 +254,7 @@ class Proposal:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposals:
-    """GET /v1/proposals."""
+    """The administrators' open and accepted proposals, from `GET /v1/proposals`."""
 
     quorum: int
     """Approvals that a proposal needs."""
@@ -277,7 +263,6 @@ class Proposals:
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("proposals", value)
         entries = tuple(Proposal.of(item) for item in fields.objects("proposals"))
         return cls(quorum=fields.number("quorum"), entries=entries, content=fields.content)
@@ -285,7 +270,7 @@ class Proposals:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpgradeRequest:
-    """A version that some administrators asked for."""
+    """A protocol upgrade that some administrators have voted for, with its activation height."""
 
     version: int
     height: int
@@ -293,7 +278,6 @@ class UpgradeRequest:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
         return cls(
             version=fields.number("version"),
             height=fields.number("activation_height"),
@@ -303,21 +287,20 @@ class UpgradeRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Upgrades:
-    """GET /v1/upgrade."""
+    """The current, scheduled and requested protocol versions, from `GET /v1/upgrade`."""
 
     block_version: int
-    """Of the next block."""
+    """The protocol version of the next block."""
     supported: tuple[int, ...]
-    """Versions that the node knows."""
+    """The protocol versions that the node implements."""
     scheduled: tuple[int, int] | None
-    """Version and height."""
+    """The version and activation height of the scheduled upgrade, if there is one."""
     quorum: int
     requests: tuple[UpgradeRequest, ...]
     content: Mapping[str, Any]
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("upgrade", value)
         scheduled = None
         if not fields.is_null("scheduled"):
@@ -335,7 +318,7 @@ class Upgrades:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockName:
-    """Height and hash of a block: GET /v1/blocks/{reference}, and in GET /v1/checkpoint."""
+    """A block's height and hash, from `GET /v1/blocks/{reference}` or `GET /v1/checkpoint`."""
 
     height: int
     hash: bytes
@@ -343,27 +326,26 @@ class BlockName:
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("block", value)
         return cls(height=fields.number("height"), hash=fields.hash("hash"), content=fields.content)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementStatus:
-    """POST /v1/statements and GET /v1/statements/{id}."""
+    """A statement's progress towards the chain, from `POST /v1/statements` or `GET /v1/statements/{id}`."""
 
     id: bytes
     receipt: Receipt
     height: int | None
-    """Height of the block that holds it."""
+    """The height of the block that contains the statement; None while it is in no block."""
     confirmations: int
     refusal: str | None
-    """Why it was dropped, with receipt `refused`."""
+    """Why the node dropped the statement, if the receipt is `refused`."""
     content: Mapping[str, Any]
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer; one without height and confirmations is about a statement in no block."""
+        """Parse the JSON response. Height and confirmations may be missing if the statement is in no block."""
         fields = Fields.of("statement", value)
         refused = (
             None if fields.is_null("refused") else Fields.of("statement: refused", fields.content["refused"])

@@ -1,7 +1,6 @@
-"""What a node can be asked: a method for every route of its HTTP API that programs need (docs/api.md).
+"""`NodeApi`, the low-level client, with one typed method for each route of a node's HTTP API (docs/api.md).
 
-Owns paths and types. Nothing that is answered here is believed by an audit: it tells where to look, and what is found
-is verified.
+Responses are parsed but not verified. Audits use them only to locate evidence, which they then verify.
 """
 
 from __future__ import annotations
@@ -42,10 +41,10 @@ HASHES_PER_REQUEST: Final = 2**18
 
 
 class NodeApi(Connection):
-    """All of one node's API; an asynchronous context manager."""
+    """Low-level asynchronous client, with one method for each route of a node's HTTP API. Use `async with`."""
 
     async def status(self) -> NodeStatus:
-        """Return the node's view of network and tip."""
+        """Return the node's network, tip and synchronisation state."""
         return NodeStatus.of(await self.get("/v1/status"))
 
     async def params(self) -> Params:
@@ -66,12 +65,12 @@ class NodeApi(Connection):
         return Account.of(await self.get(f"/v1/accounts/{public.hex()}"))
 
     async def roles(self, height: int | None = None) -> Roles:
-        """Return every role entry; `held` is about `height` (default: the next one)."""
+        """Return the roles of all keys. `held` refers to `height`, by default that of the next block."""
         query = {} if height is None else {"height": str(height)}
         return Roles.of(await self.get("/v1/roles", query))
 
     async def proposals(self) -> Proposals:
-        """Return open and effective role proposals."""
+        """Return the administrators' open and accepted role proposals."""
         return Proposals.of(await self.get("/v1/proposals"))
 
     async def checkpoint(self) -> BlockName | None:
@@ -80,16 +79,16 @@ class NodeApi(Connection):
         return None if fields.is_null("checkpoint") else BlockName.of(fields.content["checkpoint"])
 
     async def checkpoints(self, at: Iterable[int] = ()) -> Checkpoints:
-        """Return the blocks that administrators vouched for, from the newest checkpoint on.
+        """Return the administrators' votes for blocks, from the newest checkpoint on.
 
-        `at`: heights whose block hashes are wanted, as of the same moment.
+        The response also has the block hashes at the heights `at`, read from the same state of the chain.
         """
         from .checkpoints import Checkpoints
 
         return Checkpoints.of(await self.get("/v1/checkpoints", {"at": ",".join(map(str, at))}))
 
     async def upgrades(self) -> Upgrades:
-        """Return the protocol versions: in force, known, scheduled, asked for."""
+        """Return the current, supported, scheduled and requested protocol versions."""
         return Upgrades.of(await self.get("/v1/upgrade"))
 
     async def block(self, reference: int | bytes) -> BlockName:
@@ -98,7 +97,7 @@ class NodeApi(Connection):
         return BlockName.of(await self.get(f"/v1/blocks/{name}"))
 
     async def submit(self, statement: Statement) -> StatementStatus:
-        """Hand in a signed statement; NodeRefused names the rule that it breaks."""
+        """Send a signed statement to the node. If it breaks a rule, raise NodeRefused with that rule's code."""
         answer = await self._request("POST", "/v1/statements", body=statement.encode(), content_type=OCTETS)
         status = StatementStatus.of(answer)
         if status.id != statement.id:
@@ -106,11 +105,11 @@ class NodeApi(Connection):
         return status
 
     async def statement(self, statement_id: bytes) -> StatementStatus:
-        """Return how far a statement has come; NotFoundError when the node does not know it."""
+        """Return a statement's progress towards the chain. Raise NotFoundError if the node does not know it."""
         return StatementStatus.of(await self.get(f"/v1/statements/{statement_id.hex()}"))
 
     async def statement_bytes(self, statement_id: bytes) -> bytes:
-        """Return an encoded statement, by the node's word; NotFoundError without one."""
+        """Return an encoded statement, unverified. Raise NotFoundError if the node does not have it."""
         content: bytes = await self._request("GET", f"/v1/statements/{statement_id.hex()}", octets=True)
         return content
 
@@ -122,7 +121,7 @@ class NodeApi(Connection):
         return held[0].hash("encryption_key") if held else None
 
     async def record_count(self, statement_id: bytes) -> int:
-        """Return how many images a batch has, 0 for another statement."""
+        """Return the number of images in a batch, or 0 if the statement is not a batch."""
         fields = Fields.of("statement", await self.get(f"/v1/statements/{statement_id.hex()}"))
         if fields.is_null("batch"):
             return 0
@@ -137,11 +136,11 @@ class NodeApi(Connection):
         poll_seconds: float = POLL_SECONDS,
         progress: Callable[[StatementStatus], None] | None = None,
     ) -> StatementStatus:
-        """Return once `confirmations` blocks confirm the statement.
+        """Poll until the statement has `confirmations` confirmations, and return its status.
 
         Raises:
-            RefusedError: the node dropped it.
-            CheckFailedError: time is up.
+            RefusedError: the node dropped the statement.
+            CheckFailedError: the timeout expired.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_seconds
@@ -176,12 +175,12 @@ class NodeApi(Connection):
             ) from error
 
     async def batches_by_root(self, author: bytes, root: bytes) -> tuple[bytes, ...]:
-        """Return the ids of an author's batches with a records root, on the chain or waiting."""
+        """Return the ids of an author's batches that have this records root, on the chain or in the mempool."""
         answer = await self.get(f"/v1/batches/by-root/{author.hex()}/{root.hex()}")
         return Fields.of("batches", answer).hashes("ids")
 
     async def registrations(self, digest: bytes) -> tuple[Registration, ...]:
-        """Return every registration of a pixel hash or file hash, the oldest first; none when there is none."""
+        """Return every registration of a pixel hash or file hash, oldest first."""
         return tuple(Registration.of(item) for item in await self._claims(digest))
 
     async def claims(self, digest: bytes) -> int:
@@ -189,7 +188,7 @@ class NodeApi(Connection):
         return len(await self._claims(digest))
 
     async def file_registrations(self, file_hash: bytes) -> tuple[Registration, ...]:
-        """Return the registrations of a file, the oldest first, even if somebody registered its hash as a pixel hash."""
+        """Return the registrations of a file hash, oldest first, ignoring any that use the same hash as a pixel hash."""
         found = map(Registration.of, await self._claims(file_hash, {"file_only": "true"}))
         return tuple(
             item for item in found if item.file_hash in {file_hash, None}
@@ -230,7 +229,7 @@ class NodeApi(Connection):
             query["first"] = str(page.number("next_first"))
 
     async def find(self, digests: Sequence[bytes]) -> tuple[FoundImage, ...]:
-        """Return how images stand, by pixel hash or file hash."""
+        """Look up many pixel hashes or file hashes at once, and return the registration status of each."""
         found: list[FoundImage] = []
         for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
             content = {"hashes": [digest.hex() for digest in digests[start : start + LOOK_UPS_PER_REQUEST]]}
@@ -239,13 +238,13 @@ class NodeApi(Connection):
         return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return the proof file of one claim of a pixel hash or file hash, under the tip; NotFoundError without one."""
+        """Return the proof file for registration number `claim` of a hash, anchored at the tip."""
         return await self._evidence(digest, {"claim": str(claim)})
 
     async def all_evidence(self, digests: Sequence[bytes]) -> tuple[tuple[bytes, ...] | None, ...]:
-        """Return the proof files of all claims of up to 64 hashes; None for each that is to be asked about alone.
+        """Return the proof files of all registrations of up to 64 hashes, in one request.
 
-        That is all of them where the node is of release 0.1.0.
+        An entry is None if that hash must be requested separately. A node of release 0.1.0 yields only None.
         """
         from ....consensus.base.encoding import as_bytes, as_list, unpack
         from ....consensus.base.errors import DecodeError
@@ -268,7 +267,7 @@ class NodeApi(Connection):
             ) from error
 
     async def linked_evidence(self, digest: bytes, claim: int) -> bytes:
-        """Return the same under the newest block that administrators vouched for, if there is one that covers it."""
+        """Like `evidence`, but anchored at the newest checkpoint, if one covers the registration."""
         from ....consensus.audit.evidence import VERSION
 
         return await self._evidence(digest, {"claim": str(claim), "version": str(VERSION)})
@@ -278,22 +277,23 @@ class NodeApi(Connection):
         return content
 
     async def absence(self, pixel_hash: bytes) -> bytes:
-        """Return the proof file that no image has a pixel hash; RefusedError when there is none."""
+        """Return a proof file that a pixel hash is not registered. Raise RefusedError if no such proof exists."""
         content: bytes = await self._request("GET", f"/v1/absence/{pixel_hash.hex()}", octets=True)
         return content
 
     async def looks(self, look: bytes, *, max_distance: int, limit: int) -> tuple[LookMatch, ...]:
-        """Return the matches of `search_looks` for one perceptual hash."""
+        """Return the registered images whose perceptual hash is within `max_distance` bits of `look`."""
         return await self.alike([(look, max_distance)], limit=limit)
 
     async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
-        """Return the matches of `search_looks`, which do not tell whether the search was complete."""
+        """Return only the matches of `search_looks`, without the flag that says whether the search was complete."""
         return (await self.search_looks(asked, limit=limit)).matches
 
     async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
-        """Search for registered images near any of some perceptual hashes, each with its greatest distance.
+        """Search for registered images near any of the (perceptual hash, maximum distance) pairs in `asked`.
 
-        All but the first have the second one's distance. A node of commit 7d22a30 is asked about one after another.
+        The second pair's distance is used for all later pairs. A node of release 7d22a30 takes one request
+        for each hash.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}
@@ -310,15 +310,15 @@ class NodeApi(Connection):
         return found
 
     async def watermarked(self, code: bytes) -> tuple[Registration, ...]:
-        """Return the registrations that the 8 bytes of a watermark name, oldest first.
+        """Return the registrations made under an 8-byte watermark code, oldest first.
 
-        Anybody can set them into another picture, so the look of what was registered tells whether it is the one.
+        Anyone can embed the code in another image, so compare the images before relying on the result.
         """
         answer = Fields.of("watermark", await self.get(f"/v1/watermarks/{code.hex()}"))
         return tuple(Registration.of(item) for item in answer.objects("claims"))
 
     async def image_object(self, digest: bytes) -> bytes | None:
-        """Return an image that the node holds, None when it does not."""
+        """Download an image file by its file hash. Return None if the node does not have it."""
         try:
             content: bytes = await self._request("GET", f"/v1/objects/{digest.hex()}", octets=True)
         except NotFoundError:
@@ -326,7 +326,7 @@ class NodeApi(Connection):
         return content
 
     async def manifests_of(self, picture: bytes) -> tuple[str, ...]:
-        """Return the names of the C2PA manifests of the registered images that a picture is a copy of, likeliest first."""
+        """Upload an image, and return the C2PA manifest ids of the registered images that it matches, best first."""
         from ....media.files.formats import format_of
 
         found = format_of(picture)
@@ -335,16 +335,16 @@ class NodeApi(Connection):
         return tuple(item.text("manifestId") for item in Fields.of("manifests", answer).objects("matches"))
 
     async def manifest(self, name: str) -> bytes:
-        """Return a C2PA manifest store by the name of its newest manifest; NotFoundError without one."""
+        """Download a C2PA manifest store by the id of its newest manifest, or raise NotFoundError."""
         content: bytes = await self._request("GET", f"/v1/manifests/{quote(name, safe=':')}", octets=True)
         return content
 
     async def put_object(self, digest: bytes, data: bytes) -> None:
-        """Hand in an image of a public batch; the refusals are those of the node."""
+        """Upload one image file of a public batch. `digest` is its file hash."""
         await self._request("PUT", f"/v1/objects/{digest.hex()}", body=data, content_type=OCTETS)
 
     async def missing_objects(self, digests: Sequence[bytes]) -> frozenset[bytes] | None:
-        """Return which images the node does not hold; None when it is too old to take many at once."""
+        """Return the file hashes whose files the node lacks; None if the node is too old for bulk uploads."""
         from ....consensus.base.hashing import HASH_BYTES
 
         missing: set[bytes] = set()
@@ -362,15 +362,16 @@ class NodeApi(Connection):
         return frozenset(missing)
 
     async def put_objects(self, files: Sequence[bytes]) -> None:
-        """Hand in images of public batches; those before one that is refused are kept."""
+        """Upload several image files of public batches. If one is refused, the node keeps those before it."""
         from ...wire.object_frames import join_objects
 
         await self._request("POST", "/v1/objects", body=join_objects(files), content_type=OCTETS)
 
     async def put_references(self, key: LedgerKey, references: Mapping[bytes, bytes]) -> int:
-        """Hand in references by file hash, of images that `key` registered first; return how many the node holds.
+        """Upload thumbnails of unpublished images, keyed by file hash, and return how many of them the node holds.
 
-        See `media.matching.reference.make_reference`. A node of commit a9bab1c holds none.
+        `key` must have registered the images first. See `media.matching.reference.make_reference`. A node of
+        release a9bab1c stores none.
         """
         from ...wire.reference_frames import REFERENCES_MAX, sign_references
 
@@ -390,12 +391,12 @@ class NodeApi(Connection):
         return content
 
     async def header_proofs(self, first: int, limit: int) -> bytes:
-        """Return proven headers from a height on, each behind its length."""
+        """Return up to `limit` block headers with their proofs, from height `first`, as length-prefixed frames."""
         query = {"first": str(first), "limit": str(limit)}
         content: bytes = await self._request("GET", "/v1/proofs/headers", query=query, octets=True)
         return content
 
     async def sealed_header(self, block_hash: bytes) -> bytes:
-        """Return the 224 bytes of a header that the node knows."""
+        """Return the 224-byte signed header of a block."""
         content: bytes = await self._request("GET", f"/v1/headers/{block_hash.hex()}", octets=True)
         return content

@@ -1,7 +1,7 @@
-"""What a node says of checkpoints, and what an administrator concludes from it.
+"""Parses a node's checkpoint status, and derives from it which blocks an administrator should vote for.
 
-Owns which blocks are due and when a vote for another branch can no longer count. Every administrator comes to the same
-heights, since they follow from the chain alone.
+The heights that are due follow from the chain alone, so all administrators choose the same ones. The module
+also decides when an earlier vote for another branch can no longer reach a quorum.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ BLOCKS_BETWEEN: Final = 64
 """Blocks from one checkpoint to the next: ten minutes of the standard network."""
 
 MARGIN_BLOCKS: Final = 6
-"""The block this far below the tip is deep enough: it is unlikely to go."""
+"""Default depth below the tip at which a block is voted for, since a reorganisation is then unlikely."""
 
 
 class _Block(Protocol):
@@ -34,7 +34,7 @@ _Vote = TypeVar("_Vote", bound=_Block)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EndorsedBlock:
-    """A block of the node's chain that administrators vouched for."""
+    """A block of the node's chain, with the keys of the administrators who voted for it as a checkpoint."""
 
     height: int
     hash: bytes
@@ -42,7 +42,6 @@ class EndorsedBlock:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
         return cls(
             height=fields.number("height"),
             hash=fields.hash("hash"),
@@ -52,24 +51,23 @@ class EndorsedBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoints:
-    """GET /v1/checkpoints."""
+    """The current checkpoint and the votes for later blocks, from `GET /v1/checkpoints`."""
 
     height: int
-    """Of the tip."""
+    """The height of the node's tip."""
     quorum: int
     in_force: BlockName | None
     administrators: frozenset[bytes]
     changes: tuple[int, ...]
-    """Heights of the blocks that changed who is an administrator."""
+    """The heights of the blocks that changed the set of administrators."""
     blocks: Mapping[int, EndorsedBlock]
-    """From the one in force on, highest first."""
+    """The blocks that have votes, by height, from the highest down to the current checkpoint."""
     chain: Mapping[int, bytes]
-    """Hashes of the blocks that were asked for, by height; none above the tip."""
+    """The block hashes at the requested heights. Heights above the tip are omitted."""
     content: Mapping[str, Any]
 
     @classmethod
     def of(cls, value: object) -> Self:
-        """Read an answer."""
         fields = Fields.of("checkpoints", value)
         blocks = [EndorsedBlock.of(item) for item in fields.objects("blocks")]
         return cls(
@@ -89,7 +87,7 @@ class Checkpoints:
         return 0 if self.in_force is None else self.in_force.height
 
     def approvals(self, height: int) -> frozenset[bytes]:
-        """Return the administrators that vouched for this chain's block at a height; of a recent one only."""
+        """Return the current administrators who voted for the block at `height`. Empty below the current checkpoint."""
         block = self.blocks.get(height)
         return frozenset() if block is None else block.approvals & self.administrators
 
@@ -99,10 +97,11 @@ class Checkpoints:
         return [(block, keys) for block, keys in found if keys]
 
     def due(self, key: bytes, *, every: int, depth: int) -> tuple[int, ...]:
-        """Return the heights that `key` should vouch for now, ascending.
+        """Return the heights that the administrator `key` should vote for now, in ascending order.
 
-        That is the newest multiple of `every`, and every block that changed the administrators: those before the
-        change must vouch for it while they can, or nothing leads from them to their successors.
+        These are the newest multiple of `every` that is `depth` blocks deep, and every block that changed the
+        administrators. The outgoing administrators must sign such a block while they can, or the checkpoint
+        chain would not lead to their successors.
         """
         deepest = self.height - depth
         wanted = {deepest - deepest % every, *self.changes}
@@ -113,20 +112,21 @@ class Checkpoints:
         )
 
     def next_due(self, *, every: int, depth: int) -> tuple[int, int]:
-        """Return the next multiple of `every` to vouch for, and the tip's height at which it is deep enough."""
+        """Return the next height to vote for, and the tip height at which that block is `depth` blocks deep."""
         height = max(self.height - depth, 0) // every * every + every
         return height, height + depth
 
     def find_contradiction(self, votes: Iterable[_Vote]) -> _Vote | None:
-        """Return a vote that a vote for a block of this chain would contradict; None when there is none.
+        """Return an earlier vote that voting on this chain would contradict, or None.
 
-        `votes` begin with the highest block's; their heights were asked for in :attr:`chain`. They are all for one
-        chain, but for those that came to nothing, so the first one on this chain answers for the others.
+        `votes` is ordered from the highest block down, and :attr:`chain` must cover their heights. Apart from
+        votes that can never reach a quorum, they are all for one chain, so the search ends at the first vote
+        on this chain.
         """
         is_majority = 2 * self.quorum > len(self.administrators)
         for vote in votes:
             if is_majority and vote.height <= self.final_height:
-                return None  # on this chain, or never to be final beside it
+                return None  # the vote is for this chain, or its block can never become final
             if self.chain.get(vote.height) == vote.hash:
                 return None
             if not self._came_to_nothing(vote):
@@ -134,10 +134,10 @@ class Checkpoints:
         return None
 
     def _came_to_nothing(self, vote: _Block) -> bool:
-        """Tell whether a vote for another chain's block can never be part of a quorum.
+        """Return whether a vote for a block of another branch can never be part of a quorum.
 
-        Each administrator vouches for one block at a height, and here more of them chose this chain's than a quorum can
-        do without.
+        Each administrator votes once for each height. This is the case if so many voted for this chain's
+        block that the rest are fewer than a quorum.
         """
         is_off = self.chain.get(vote.height, vote.hash) != vote.hash
         return is_off and len(self.approvals(vote.height)) > len(self.administrators) - self.quorum

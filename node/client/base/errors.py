@@ -1,8 +1,4 @@
-"""What can go wrong for whoever talks to a node: one base, `ClientError`, and its kinds.
-
-Owns the errors that the whole library raises on purpose, and the exit codes of processes that end with one. Every
-error says in one line what was expected, what came and what to do.
-"""
+"""The client's exceptions: `ClientError` and its subclasses, each with the exit code that a command ends with."""
 
 from typing import Final
 
@@ -12,15 +8,15 @@ GOT_CHARACTERS_MAX: Final = 1_000
 
 
 class ClientError(Exception):
-    """What was asked for cannot be done. `message` may be followed by expected, got and what to do."""
+    """Base class of the errors that the client raises. `advice` says what the user can do about one."""
 
     exit_code = ExitCode.FAILED
-    """What a process that ends with this error tells the shell."""
+    """The exit code of a command that ends with this error."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
     ) -> None:
-        """Keep the parts; each one that is None is left out of the line."""
+        """Store the parts of the message. Those that are None are omitted from it."""
         super().__init__(message)
         self.message = message
         self.expected = expected
@@ -42,26 +38,26 @@ class ClientError(Exception):
 
 
 def _shortened(got: object) -> object:
-    """Return what was got as it is, or the beginning of a long text: a file may hold anything."""
+    """Truncate a long string, since it may be the content of an arbitrary file. Other values pass unchanged."""
     if isinstance(got, str) and len(got) > GOT_CHARACTERS_MAX:
         return got[:GOT_CHARACTERS_MAX] + "…"
     return got
 
 
 class NotFoundError(ClientError):
-    """What was asked for is not there."""
+    """The requested image, statement, key or file does not exist."""
 
     exit_code = ExitCode.NOT_FOUND
 
 
 class CheckFailedError(ClientError):
-    """A check failed: altered, badly signed, not proven."""
+    """A check failed: for example, data was altered, a signature is invalid or a proof is missing."""
 
     exit_code = ExitCode.FAILED
 
 
 class UsageError(ClientError):
-    """An argument, a file or a configuration is not as expected."""
+    """An argument, an input file or a setting is invalid."""
 
     exit_code = ExitCode.USAGE
 
@@ -73,6 +69,6 @@ class UnreachableError(ClientError):
 
 
 class RefusedError(ClientError):
-    """Understood, but not to be done."""
+    """The request was understood but refused."""
 
     exit_code = ExitCode.REFUSED

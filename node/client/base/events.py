@@ -1,7 +1,7 @@
-"""What happens at a node, as it happens: its server-sent events (docs/api.md), read over as many connections as it takes.
+"""Reads a node's server-sent events (docs/api.md), and reconnects when the connection breaks.
 
-Owns the types of the events and the return to a node that went away. What happened in between is not told: each
-connection begins with the present tip, and everything else can be read from the API.
+Events that occur while disconnected are lost. Each connection begins with the current tip, and everything
+else can be read from the API.
 """
 
 from __future__ import annotations
@@ -23,50 +23,50 @@ if TYPE_CHECKING:
 PATH: Final = "/v1/events"
 MEDIA: Final = "text/event-stream"
 SILENCE_SECONDS: Final = 45.0
-"""A node says at least every 15 s that it is there."""
+"""The connection counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 PAUSE_SECONDS: Final = 1.0
-"""Before the first attempt to connect again; each further one waits twice as long."""
+"""The delay before the first attempt to reconnect. It doubles with each further attempt."""
 PAUSE_SECONDS_MAX: Final = 15.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """Something that happened at a node."""
+    """An event from a node's event stream."""
 
     kind: str
-    """`tip`, `receipt`, `store`, `alarm` or `equivocation`; later nodes may know others."""
+    """The event type: `tip`, `receipt`, `store`, `alarm` or `equivocation`. Newer nodes may send others."""
     content: Mapping[str, Any]
-    """All that the node says of it."""
+    """The event's complete JSON data."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TipEvent(Event):
-    """The node's chain has another tip."""
+    """The node's chain has a new tip."""
 
     height: int
     hash: bytes
     disconnected: int
-    """Blocks that left the chain on the way."""
+    """The number of blocks that a reorganisation removed from the chain; 0 if the chain only grew."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReceiptEvent(Event):
-    """A statement has come further, or was dropped."""
+    """A statement's status changed: it was relayed, included in a block, confirmed or dropped."""
 
     id: bytes
     receipt: Receipt
     height: int | None
     code: str | None
-    """The rule that it broke, when it was dropped."""
+    """The code of the rule that the statement broke, if it was dropped."""
 
 
 async def follow(
     api: NodeApi, *, statement: bytes | None, patience_seconds: float
 ) -> AsyncGenerator[Event, None]:
-    """Yield events without an end; with `statement`, receipts of that one only.
+    """Yield a node's events indefinitely. With `statement`, omit the receipt events of all other statements.
 
     Raises:
-        UnreachableError: no node answers at first, or none for `patience_seconds` after the connection broke.
+        UnreachableError: the first connection failed, or reconnecting failed for `patience_seconds`.
     """
     clock = asyncio.get_running_loop().time
     tip: bytes | None = None
@@ -79,7 +79,7 @@ async def follow(
                     pause, lost_at = PAUSE_SECONDS, None
                     if isinstance(event, TipEvent):
                         if event.hash == tip:
-                            continue  # a new connection begins with it
+                            continue  # each new connection repeats the current tip
                         tip = event.hash
                     yield event
         except UnreachableError as error:

@@ -1,4 +1,4 @@
-"""Hashes as people paste them."""
+"""Parses hashes that users type or paste."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ _DIGITS: Final = re.compile(f"[0-9a-fA-F]{{{HASH_DIGITS}}}")
 
 
 def parse_hash(text: str) -> bytes | None:
-    """Return the 32 bytes that 64 hex digits spell, with blanks, `0x` or `sha256:` or without; else None."""
+    """Parse 64 hex digits into 32 bytes, ignoring whitespace and a `0x` or `sha256:` prefix. Return None if invalid."""
     digits = _PREFIX.sub("", "".join(text.split()))
     return bytes.fromhex(digits) if _DIGITS.fullmatch(digits) else None

@@ -1,7 +1,6 @@
-"""Requests to one node: what is sent, and what can go wrong on the way.
+"""Sends HTTP requests to one node, limits the size of responses, and converts failures to `ClientError`s.
 
-Owns the connection, the limit of an answer, and the way from an answer to an error. A busy node says when to come
-again; who has patience is not bothered with it. What there is to ask is in `api`.
+Requests are retried after `Retry-After`, for up to `patience_seconds`. The routes themselves are in `api`.
 """
 
 from __future__ import annotations
@@ -29,32 +28,32 @@ ADMIN_CODE: Final = "admin-token-required"
 CONNECT_SECONDS: Final = 5.0
 REQUEST_SECONDS: Final = 60.0
 EVENT_SECONDS: Final = 45.0
-"""A node that sends nothing on an event stream for so long is gone: it says every 15 s that it is there."""
+"""An event stream counts as dead after this long without data. A node sends a keep-alive every 15 s."""
 RETRY_SECONDS_MIN: Final = 0.5
-"""A node that asks to come again at once is given this long."""
+"""Shortest delay before a retry, even if `Retry-After` asks for less."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
 """How long a command repeats a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
 MAX_LINE_BYTES: Final = 2**16
-"""Of an answer that has no end."""
+"""Longest line accepted in a streaming response."""
 GOT_BYTES: Final = 40
-"""Of an answer that is not what was asked for, this much is shown."""
+"""How much of an unexpected response body is quoted in the error."""
 LOCATION_CHARACTERS: Final = 200
-"""Of the target of a redirect, this much is shown."""
+"""How much of a redirect's target URL is quoted in the error."""
 OCTETS: Final = "application/octet-stream"
 
 _ERROR_NUMBER: Final = re.compile(r"\[Errno (\d+)\]")
 _OK, _UNAUTHORIZED, _NOT_FOUND, _TOO_MANY, _UNAVAILABLE = 200, 401, 404, 429, 503
 _BUSY: Final = frozenset({_TOO_MANY, 502, _UNAVAILABLE, 504})
-"""What a reverse proxy answers while it limits requests or cannot reach the node."""
+"""The statuses that a reverse proxy returns while it limits requests or cannot reach the node."""
 _PROXY_VARIABLES: Final = frozenset({"http_proxy", "https_proxy", "all_proxy"})
 
 
 class NodeRefused(RefusedError):
-    """The node said no; `code` is its reason, such as `bad-sequence`."""
+    """The node rejected the request. `code` is the reason, such as `bad-sequence`."""
 
     def __init__(self, code: str, message: str, *, retry_after_seconds: float | None = None) -> None:
-        """`retry_after_seconds`: when the node asks to come again later."""
+        """`retry_after_seconds` is the node's `Retry-After` delay, if it sent one."""
         wait = None if retry_after_seconds is None else f"try again in {retry_after_seconds:g} s"
         super().__init__(message if message.startswith(f"{code}: ") else f"{code}: {message}", advice=wait)
         self.code = code
@@ -62,10 +61,10 @@ class NodeRefused(RefusedError):
 
 
 class NodeBusy(UnreachableError):
-    """A node is there and cannot answer now: it starts or stops, its store fails, or too many ask."""
+    """The node is temporarily unavailable: it is starting, stopping or overloaded, or its store is failing."""
 
     def __init__(self, message: str, *, retry_after_seconds: float | None = None) -> None:
-        """`retry_after_seconds`: when the node asks to come again later."""
+        """`retry_after_seconds` is the node's `Retry-After` delay, if it sent one."""
         super().__init__(message, advice="the node is starting, stopping or busy; try again")
         self.retry_after_seconds = retry_after_seconds
 
@@ -75,7 +74,7 @@ class ProxyBusy(NodeBusy):
 
 
 class NotANode(UnreachableError, AnswerError):
-    """Another server, such as a reverse proxy, redirected or refused the request. That says nothing about an image."""
+    """A server that is not a node, such as a reverse proxy, redirected or refused the request."""
 
     def __init__(self, request: str, *, status: int, advice: str) -> None:
         """`request` is the method and the URL."""
@@ -85,7 +84,7 @@ class NotANode(UnreachableError, AnswerError):
 
 
 class Connection:
-    """Requests to one node; an asynchronous context manager. Safe to use from many tasks, and to cancel."""
+    """An HTTP session with one node, used with `async with`. Tasks may share it and may be cancelled."""
 
     def __init__(
         self,
@@ -96,14 +95,14 @@ class Connection:
         patience_seconds: float = 0.0,
         proxy_patience_seconds: float = 0.0,
     ) -> None:
-        """`api` is the base URL; UsageError when it is none.
+        """Configure requests to the base URL `api`. Raise UsageError if it is invalid.
 
-        `patience_seconds`: how long a request is repeated while the node says when to come again.
-        `proxy_patience_seconds`: the same for a reverse proxy in front of the node, if that is longer.
+        A request that the node answers with `Retry-After` is retried for up to `patience_seconds`. If a
+        reverse proxy answers that way, the longer of that and `proxy_patience_seconds` applies.
         """
         self._url = base_url(api)
         self.api = without_credentials(self._url)
-        """The base URL, safe to print."""
+        """The base URL without credentials, which is safe to print."""
         self._token = token
         self._request_seconds = request_seconds
         self._patience_seconds = patience_seconds
@@ -121,7 +120,7 @@ class Connection:
             await self._transport.close()
 
     async def get(self, path: str, query: Mapping[str, str] | None = None) -> Any:
-        """Return the JSON of an answer; a ClientError of the fitting kind otherwise."""
+        """Send a GET request and return the parsed JSON response. Raise a ClientError on failure."""
         return await self._request("GET", path, query=query)
 
     async def call(
@@ -132,7 +131,7 @@ class Connection:
         query: Mapping[str, str] | None = None,
         content: Mapping[str, object] | None = None,
     ) -> Any:
-        """Return the JSON of the answer to a request whose body, if any, is `content` as JSON."""
+        """Send a request with `content` as its JSON body, if given, and return the parsed JSON response."""
         body = None if content is None else json.dumps(content).encode()
         media = None if content is None else "application/json"
         return await self._request(method, path, query=query, body=body, content_type=media)
@@ -140,11 +139,11 @@ class Connection:
     async def lines(
         self, path: str, query: Mapping[str, str], *, media: str, silence_seconds: float
     ) -> AsyncGenerator[str, None]:
-        """Yield the lines of an answer that has no end; UnreachableError when it breaks off or falls silent."""
+        """Yield the lines of a streaming response. Raise UnreachableError if it breaks off or stalls."""
         rest = b""
         with self._named_trouble():
             async with AsyncExitStack() as stack:
-                # Whoever reads this may call from another task each time, so no limit of time spans a `yield`.
+                # The caller may resume this generator from different tasks, so no timeout may span a `yield`.
                 async with asyncio.timeout(silence_seconds):
                     answer = await stack.enter_async_context(self._ask("GET", path, media, query=query))
                     await self._check(answer, f"GET {self.api}{path}")
@@ -174,7 +173,7 @@ class Connection:
         content_type: str | None = None,
         octets: bool = False,
     ) -> Any:
-        """Return the JSON of an answer, or its bytes when `octets` are asked for."""
+        """Send a request, retrying after `Retry-After`. Return the parsed JSON, or the raw body with `octets`."""
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock = asyncio.get_running_loop().time
         started = clock()
@@ -202,7 +201,7 @@ class Connection:
             await asyncio.sleep(seconds)
 
     async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
-        """Yield the node's events, name and data, until it ends the stream; the first one is the present tip."""
+        """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
         name = ""
         async with aclosing(
             self.lines("/v1/events", {}, media="text/event-stream", silence_seconds=EVENT_SECONDS)
@@ -234,13 +233,13 @@ class Connection:
         return self._transport.ask(method, path, headers=headers, query=query, body=body)
 
     async def _check(self, answer: Answer, request: str) -> None:
-        """Raise the ClientError of the fitting kind for an answer that is none of the 2xx ones."""
+        """Raise the matching ClientError unless the response has a 2xx status."""
         if not _is_good(answer.status):
             raise _refusal(request, answer.status, answer.headers, await _read(request, answer))
 
     @contextmanager
     def _named_trouble(self) -> Iterator[None]:
-        """Raise UnreachableError for whatever keeps an answer from coming whole."""
+        """Convert socket errors, timeouts and HTTP protocol errors to UnreachableError."""
         from h11 import ProtocolError
 
         try:
@@ -264,7 +263,7 @@ async def _read(url: str, answer: Answer) -> bytes:
 
 
 def read_answer(request: str, status: int, headers: Mapping[str, str], content: bytes) -> Any:
-    """Return the JSON of a good answer; a ClientError of the fitting kind for any other."""
+    """Return the parsed JSON of a 2xx response. Raise the matching ClientError for any other status."""
     if not _is_good(status):
         raise _refusal(request, status, headers, content)
     value = _parsed(content)
@@ -286,7 +285,7 @@ def _parsed(content: bytes) -> Any:
 
 
 def _refusal(request: str, status: int, headers: Mapping[str, str], content: bytes) -> ClientError:
-    """Return the error for an answer that is none of the 2xx ones."""
+    """Return the ClientError for a response whose status is not 2xx."""
     value = _parsed(content)
     error = value.get("error") if isinstance(value, dict) else None
     if not isinstance(error, dict):
@@ -305,14 +304,14 @@ def _refusal(request: str, status: int, headers: Mapping[str, str], content: byt
     seconds = _retry_after(status, headers)
     if status == _UNAVAILABLE:
         busy = NodeBusy(f"{code}: {message}", retry_after_seconds=seconds)
-        if code == "storage-unavailable":  # the node itself is well, and its message says what to do
+        if code == "storage-unavailable":  # only the image store is down, and the message says what to do
             busy.advice = None
         return busy
     return NodeRefused(code, message, retry_after_seconds=seconds)
 
 
 def _foreign_refusal(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
-    """Return the error for a refusal that no node wrote."""
+    """Return the error for a failure response that did not come from a node, such as one from a reverse proxy."""
     if status in _BUSY:
         message = f"{request}: a server in front of the node answered with status {status}"
         return ProxyBusy(message, retry_after_seconds=_retry_after(status, headers))
@@ -338,20 +337,20 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
 
 
 def _proxy_note() -> str:
-    """Return a note for users who may expect a forward proxy to be used. A variable's value may hold a password."""
+    """Return a note that the proxy variables which are set have no effect. Their values may be secret and are omitted."""
     names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
     return f"; proxy variables are not supported, so {', '.join(names)} had no effect" if names else ""
 
 
 def _reason(error: Exception) -> str:
-    """Return what an operator calls it: `Connection refused`, not the address that it was refused at."""
+    """Return a short reason for a connection error, such as `Connection refused`, without the address."""
     if isinstance(error, TimeoutError):
         return "none in time"
     if isinstance(error, ssl.SSLError):
         return getattr(error, "verify_message", "") or str(error)
     number = getattr(error, "errno", None)
     if number is None and (named := _ERROR_NUMBER.search(str(error))):
-        number = int(named[1])  # a host has several addresses, and one error without a number tells of all
+        number = int(named[1])  # asyncio merges the errors for a host's addresses into one without an errno
     if number is not None and number > 0:
         return os.strerror(number)
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

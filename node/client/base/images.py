@@ -1,4 +1,4 @@
-"""What a node answers about images, as typed values: by its word, to be verified by an audit."""
+"""Parses a node's responses about images: registrations and perceptual hash matches. They are not verified here."""
 
 from __future__ import annotations
 
@@ -11,19 +11,18 @@ from .answers import Fields
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LookMatch:
-    """A registered image near a perceptual hash, by the node's word."""
+    """A registered image that the node reports as close to a perceptual hash."""
 
     distance: int
     pixel_hash: bytes
     file_hash: bytes
     look: bytes | None = None
-    """Which of the hashes that were asked about is so near; None where there was one."""
+    """The queried perceptual hash that this image matched; None if the response does not name it."""
     height: int = 0
-    """Of the block that registers it."""
+    """The height of the block that contains the registration."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
         claim = Fields.of("look: claim", fields.content.get("claim"))
         return cls(
             distance=fields.number("distance"),
@@ -36,17 +35,17 @@ class LookMatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LookSearch:
-    """The answer of GET /v1/looks/{look}."""
+    """The result of a perceptual hash search, from `GET /v1/looks/{look}`."""
 
     matches: tuple[LookMatch, ...]
-    """Nearest first, without images whose batch the node has pruned: nothing can be proven of them."""
+    """The matches, nearest first. Images of pruned batches are omitted, because the node cannot prove them."""
     scanned: int
     is_complete: bool
-    """Older nodes search only the first 2 million images."""
+    """Whether all registered images were searched. Older nodes search only the first 2 million."""
 
     @classmethod
     def of(cls, fields: Fields, look: bytes) -> Self:
-        """Read the answer to a request about `look`."""
+        """Parse the response to a search for the perceptual hash `look`."""
         matches = (
             LookMatch.of(item)
             for item in fields.objects("matches")
@@ -59,7 +58,7 @@ class LookSearch:
         )
 
     def joined(self, other: LookSearch) -> LookSearch:
-        """Return both answers as one."""
+        """Merge the results of two searches."""
         return LookSearch(
             matches=tuple(sorted((*self.matches, *other.matches), key=lambda match: match.distance)),
             scanned=max(self.scanned, other.scanned),
@@ -69,17 +68,17 @@ class LookSearch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
-    """One claim in GET /v1/images/{hash}: who registered these pixels, when, and what became of it."""
+    """One registration of an image as the node reports it, unverified, from `GET /v1/images/{hash}`."""
 
     height: int
-    """Of the block that holds it."""
+    """The height of the block that contains the registration."""
     block_hash: bytes
     confirmations: int
     from_ms: int
-    """It was sealed after this time and before `until_ms`, in Unix milliseconds."""
+    """The registration's block was mined after this time and before `until_ms`, in Unix milliseconds."""
     until_ms: int
     author: bytes | None
-    """None, as the fields below, when the node has pruned the batch."""
+    """The key that registered the image. If the node has pruned the batch, this and the next four fields are None."""
     batch: bytes | None
     record: int | None
     """Number of the image in the batch, from 0."""
@@ -89,11 +88,11 @@ class Registration:
     is_disputed: bool
     """The author's key was reported as compromised before this block."""
     content: Mapping[str, Any]
-    """All of the claim."""
+    """The registration's complete JSON object."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
+        """Parse one entry of the response's `claims`."""
         time = Fields.of("claim: time", fields.content.get("time"))
         pruned = fields.flag("pruned")
         return cls(

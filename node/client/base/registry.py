@@ -1,4 +1,4 @@
-"""What a node lists of the registry, as typed values: by its word, to browse and not to rely on."""
+"""Parses a node's listings of batches, stages and images. They are unverified and meant for browsing."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ class RegisteredStep:
 
     id: bytes
     step: str
-    """`image-batch`, `training`, `dataset`, …"""
+    """The type of the entry, such as `image-batch`, `training` or `dataset`."""
     author: bytes
     height: int
     time_ms: int
     result: str
-    """`verified`, or why not."""
+    """The node's own audit result for the entry, such as `verified` or `withdrawn`."""
     content: Mapping[str, Any]
-    """All that the node says of it, in `batch` or `stage`."""
+    """The entry's complete JSON object, with the details under `batch` or `stage`."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
+        """Parse one entry of `GET /v1/stages`."""
         return cls(
             id=fields.hash("id"),
             step=fields.text("step"),
@@ -43,7 +43,7 @@ class RegisteredStep:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredImage:
-    """An image of a batch."""
+    """One image in a node's listing of a batch."""
 
     index: int
     pixel_hash: bytes
@@ -55,7 +55,7 @@ class RegisteredImage:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
+        """Parse one entry of `GET /v1/batches/{id}/images`."""
         return cls(
             index=fields.number("index"),
             pixel_hash=fields.hash("pixel_hash"),
@@ -68,20 +68,20 @@ class RegisteredImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundImage:
-    """How an image stands that was looked up among many."""
+    """The registration status of one hash in a bulk lookup (`POST /v1/look-ups`)."""
 
     hash: bytes
     result: str
     headline: str
     claims: int
     file_state: FileState | None = None
-    """Of the file of its oldest claim. None if it is not registered, and from a node of commit a9bab1c."""
+    """The state of the oldest registration's file. None if there is none, or the node is of release a9bab1c."""
     file_author: bytes | None = None
-    """The key that registered that file first."""
+    """The key that first registered the image's file."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Read one entry."""
+        """Parse one entry of the response's `images`."""
         file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
         return cls(
             hash=fields.hash("hash"),

@@ -1,4 +1,4 @@
-"""Threads between code that waits and code that must not: disk work for coroutines, coroutines for everybody else."""
+"""Bridges blocking code and asyncio: runs blocking functions from coroutines, and coroutines from blocking code."""
 
 from __future__ import annotations
 
@@ -16,26 +16,26 @@ Found = TypeVar("Found")
 
 
 async def in_thread(function: Callable[Given, Found], *given: Given.args, **named: Given.kwargs) -> Found:
-    """Run what blocks beside the event loop. Who is cancelled meanwhile waits for its end, so that no write goes astray."""
+    """Run a blocking function in a worker thread. On cancellation, wait for it to finish, then re-raise."""
     work = asyncio.ensure_future(asyncio.to_thread(function, *given, **named))
     try:
         return await asyncio.shield(work)
     except asyncio.CancelledError:
         await asyncio.wait([work])
         if not work.cancelled():
-            work.exception()  # or asyncio complains that nobody looked at it
+            work.exception()  # avoids "exception was never retrieved"
         raise
 
 
 class LoopThread:
-    """An event loop in a thread of its own, in which one asynchronous context is open.
+    """A background thread that runs an event loop and keeps one asynchronous context manager open.
 
-    Any number of threads may hand it coroutines. The context is left by `close`, and at the latest when nobody knows the
-    object any more or the process ends.
+    Any thread may run coroutines on it. The context is exited by `close`, or else on garbage collection or at
+    process exit.
     """
 
     def __init__(self, context: AbstractAsyncContextManager[object]) -> None:
-        """Enter the context; what it raises is raised here."""
+        """Start the thread and enter the context in it. Re-raise any error from entering it."""
         ready: Future[tuple[asyncio.AbstractEventLoop, asyncio.Event]] = Future()
         self._thread = threading.Thread(
             target=lambda: asyncio.run(_keep_open(context, ready)), name="facechain-client", daemon=True
@@ -48,15 +48,14 @@ class LoopThread:
             self._thread.join()
             raise
         self.close = weakref.finalize(self, _end, self._thread, self._loop, leave)
-        """Leave the context and end the thread; a second call does nothing."""
+        """Exit the context and end the thread. Further calls do nothing."""
 
     @property
     def is_open(self) -> bool:
-        """Tell whether coroutines can be handed over."""
         return self.close.alive
 
     def run(self, work: Coroutine[Any, Any, Found]) -> Found:
-        """Return what a coroutine returns. Ctrl-C cancels it."""
+        """Run a coroutine in the background thread and return its result. Ctrl-C cancels it."""
         problem = None
         if not self.is_open:
             problem = "the client is closed; open a new one"
@@ -73,13 +72,13 @@ class LoopThread:
         try:
             return asyncio.run_coroutine_threadsafe(handed.run(), self._loop).result()
         except BaseException:
-            with suppress(RuntimeError):  # the loop has ended, and the work with it
+            with suppress(RuntimeError):  # the loop is already closed
                 self._loop.call_soon_threadsafe(handed.stop)
             raise
 
 
 class _Handed(Generic[Found]):
-    """A coroutine on its way to a loop. Ctrl-C can come before the loop has said how to cancel it."""
+    """Wraps a coroutine so that it can be cancelled even before the loop has created its task."""
 
     def __init__(self, work: Coroutine[Any, Any, Found]) -> None:
         self._work = work
@@ -87,7 +86,7 @@ class _Handed(Generic[Found]):
         self._is_stopped = False
 
     async def run(self) -> Found:
-        """Return what the coroutine returns, unless it was stopped before."""
+        """Run the coroutine, unless `stop` was called first."""
         if self._is_stopped:
             self._work.close()
             raise asyncio.CancelledError
@@ -95,7 +94,7 @@ class _Handed(Generic[Found]):
         return await self._work
 
     def stop(self) -> None:
-        """Cancel it, started or not; to be called in the loop."""
+        """Cancel the coroutine, whether or not it has started. Call this in the loop's thread."""
         self._is_stopped = True
         if self._task is not None:
             self._task.cancel()
@@ -117,7 +116,7 @@ async def _keep_open(
 
 
 def _end(thread: threading.Thread, loop: asyncio.AbstractEventLoop, leave: asyncio.Event) -> None:
-    if thread.is_alive():  # not after a fork
+    if thread.is_alive():  # the thread does not exist in a forked child
         loop.call_soon_threadsafe(leave.set)
         if threading.current_thread() is not thread:
             thread.join()

@@ -1,7 +1,6 @@
-"""HTTP requests to one server, over connections that are kept for the next request.
+"""A minimal HTTP/1.1 client with keep-alive connections, built on h11 and asyncio.
 
-`h11` speaks the protocol and asyncio moves the bytes. aiohttp, with which the node serves, takes longer to load than a
-whole audit takes.
+It is used instead of aiohttp, which takes longer to import than a whole audit takes to run.
 """
 
 from __future__ import annotations
@@ -18,19 +17,19 @@ import h11
 
 READ_BYTES: Final = 2**18
 HEAD_BYTES_MAX: Final = 2**16
-"""Of an answer's status line and headers."""
+"""Largest accepted size of a response's status line and headers."""
 RACE_SECONDS: Final = 0.25
-"""A host's next address is tried beside the first when that has not answered for so long."""
+"""The Happy Eyeballs delay, after which the host's next address is tried in parallel."""
 REPEATABLE: Final = frozenset({b"GET", b"PUT", b"DELETE"})
-"""What is sent again when a kept connection is closed at that moment."""
+"""Idempotent methods, which are sent again if the server has just closed a keep-alive connection."""
 PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 
 
 class Answer:
-    """The head of an answer, and its body as it comes."""
+    """An HTTP response: its status and headers, and its body as a stream."""
 
     def __init__(self, line: _Line, response: h11.Response) -> None:
-        """Names of headers are written as in `Retry-After`."""
+        """Normalise header names to title case, as in `Retry-After`."""
         self.status: int = response.status_code
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
@@ -44,10 +43,10 @@ class Answer:
 
 
 class Transport:
-    """Connections to one server. Safe to use from many tasks: each request has a connection to itself."""
+    """A pool of connections to one server. Tasks may share it, since each request gets its own connection."""
 
     def __init__(self, url: str, *, connect_seconds: float) -> None:
-        """`url` may hold a path that all requests begin with, and a name and password."""
+        """`url` may include a path prefix for all requests, and credentials for basic authentication."""
         parts = urlsplit(url)
         self._host, self._is_secure = parts.hostname or "", parts.scheme == "https"
         self._port = parts.port or (443 if self._is_secure else 80)
@@ -69,10 +68,11 @@ class Transport:
         query: Mapping[str, str] | None = None,
         body: bytes | None = None,
     ) -> AsyncIterator[Answer]:
-        """Hand out the answer to a request, whatever its status; redirects are not followed.
+        """Send a request and yield its response, whatever the status. Redirects are not followed.
 
         Raises:
-            OSError: the server cannot be reached, or went away. `h11.ProtocolError`: what it says is no HTTP.
+            OSError: the server cannot be reached, or closed the connection.
+            h11.ProtocolError: the response is not valid HTTP.
         """
         target = quote(self._path + path, safe=PATH_CHARACTERS) + (f"?{urlencode(query)}" if query else "")
         sent = {**self._headers, **headers}
@@ -114,33 +114,33 @@ class Transport:
         return _Line(reader, writer)
 
     async def close(self) -> None:
-        """Close the connections that are kept."""
+        """Close the idle connections."""
         while self._kept:
             self._kept.pop().close()
-        await asyncio.sleep(0)  # the loop closes their sockets in its next turn
+        await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
 
 
 class _Line:
-    """One connection, which carries one request after another."""
+    """One keep-alive HTTP connection, which carries one request at a time."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
         self._protocol = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_BYTES_MAX)
 
     async def ask(self, request: h11.Request, body: bytes) -> h11.Response:
-        """Return the head of the answer. It may come before the body is sent whole: who refuses it says so at once."""
+        """Send a request and return the response head. A refusal may arrive before the whole body is sent."""
         try:
             for part in (request, h11.Data(data=body), h11.EndOfMessage()):
                 self._writer.write(self._protocol.send(part) or b"")
             while not isinstance(event := await self.next_event(), h11.Response):
-                pass  # it only says that it is at work
+                pass  # skip 1xx responses
             return event
         except BaseException:
             self.close()
             raise
 
     async def next_event(self) -> object:
-        """Return what the server says next."""
+        """Return the next h11 event, reading from the socket as needed."""
         while (event := self._protocol.next_event()) is h11.NEED_DATA:
             data = await self._reader.read(READ_BYTES)
             if not data and self._protocol.their_state is h11.SEND_RESPONSE:
@@ -149,11 +149,11 @@ class _Line:
         return event
 
     def is_closed(self) -> bool:
-        """Tell whether the server has closed the connection meanwhile."""
+        """Return whether the server has closed the connection."""
         return self._reader.at_eof() or self._writer.is_closing()
 
     def is_reusable(self) -> bool:
-        """Tell whether another request can follow, and make ready for it."""
+        """Return whether the connection can carry another request, and if so reset it for that."""
         if self._protocol.our_state is not h11.DONE or self._protocol.their_state is not h11.DONE:
             return False
         self._protocol.start_next_cycle()

@@ -1,1 +1,1 @@
-"""A batch of images on disk, read as untrusted input and checked before anything is signed."""
+"""Reads a batch of images from disk, treating it as untrusted input, and checks it before anything is signed."""

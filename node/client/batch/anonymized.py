@@ -1,7 +1,7 @@
-"""Results of `facechain anonymize` as a batch: private, and with a stage that says what they are.
+"""Recognises the output of `facechain anonymize`, so that it is registered privately and with a descriptive stage.
 
-The original of such an image would match its perceptual hash, so there is no way to register it in public. Results are
-known by the record in their folder, or else by their manifests.
+An original photograph would match its anonymised copy's perceptual hash, so such images are never registered
+publicly. They are recognised by the record file in their folder, or else by their C2PA manifests.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from .stages import StageDraft, model_stage
 
 
 def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
-    """Return the images with replaced faces and their stage; None when these are no results.
+    """Select the images whose faces were replaced, and build their stage. Return None if none were anonymised.
 
-    Every other image is left out: it may be an original, or have the pixels of one.
+    Every other image is omitted, because it may be an original or have the pixels of one.
 
     Raises:
-        BatchRejected: no image has replaced faces, or the results have more than one origin.
+        BatchRejected: the output has no replaced face, or is mixed with other images.
     """
     record = _record_of(path, source, found)
     if record is None:
@@ -45,7 +45,7 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
 
 
 def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
-    """Return the record among the files, or that of a folder above them."""
+    """Load the record file of `facechain anonymize` from the batch or a parent folder; None if there is none."""
     inside = [name for name in source.names if name.rpartition("/")[2] == RECORD_FILE]
     if not inside:
         return _record_above(path, source)
@@ -59,7 +59,7 @@ def _record_of(path: Path, source: Source, found: PlainImages) -> Record | None:
 
 
 def _record_above(path: Path, source: Source) -> Record | None:
-    """Return the record of the folder of results in which a batch lies, or all files of a list."""
+    """Load the anonymisation record from a parent folder of the batch. Listed files must all share one record."""
     given = map(source.image, source.names) if isinstance(source, ListedImages) else [path]
     files = {record_above(item) if isinstance(item, Path) else None for item in given}
     if len(files) > 1:

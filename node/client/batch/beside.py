@@ -1,8 +1,8 @@
-"""Processes beside this one that examine small images: threads would wait for each other's interpreter.
+"""Worker processes that decode and hash small images, for which threads would contend for the GIL.
 
-Each takes paths of files from its standard input and answers with what is registered of each. It refuses nothing: such an
-image is examined again by whoever asked, and so is everything when it fails. It ends with its standard input, so also
-when its parent dies in whatever way.
+A worker reads file paths from its standard input and writes back each image's hashes. It reports no errors:
+the parent examines an image again if the worker rejects it or dies. A worker exits when its standard input
+closes, so it never outlives its parent.
 """
 
 from __future__ import annotations
@@ -27,20 +27,20 @@ PROGRAM: Final = (
     "import os, sys; answers = os.dup(1); os.dup2(2, 1); sys.path[:] = sys.argv[1:]; "
     f"from {__name__} import main; main(answers)"
 )
-"""It imports everything from where its parent does, and what a package prints is no answer."""
+"""The worker's start-up code. It adopts the parent's `sys.path`, and keeps stray prints out of the result pipe."""
 
 LENGTH: Final = struct.Struct(">I")
-"""Before the paths of a group, which have a zero between them: how many bytes they take."""
+"""The length prefix of a request, whose body is file paths separated by NUL bytes."""
 FACTS: Final = struct.Struct(f">{HASH_BYTES}s{HASH_BYTES}s{HASH_BYTES}sIIQ16s")
-"""Of one image: hashes of pixels and file, look, width, height, size and media type; a width of 0 when it was refused."""
+"""One image's result: pixel, file and perceptual hashes, width (0 if rejected), height, size and media type."""
 REFUSED: Final = bytes(FACTS.size)
 
 
 class ProcessBeside:
-    """One such process, which examines a group at a time."""
+    """A worker process that decodes and hashes one group of image files at a time."""
 
     def __init__(self) -> None:
-        """Start it; OSError when that fails."""
+        """Start the worker process. Raise OSError if that fails."""
         self.process = subprocess.Popen(
             [sys.executable, "-S", "-P", "-c", PROGRAM, *sys.path],
             stdin=subprocess.PIPE,
@@ -52,11 +52,10 @@ class ProcessBeside:
 
     @property
     def is_alive(self) -> bool:
-        """Tell whether it can be asked."""
         return self.process.poll() is None
 
     def examine(self, source: Source, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-        """Return what is known of each image, in order; they are files on the disk."""
+        """Examine image files in the worker, and return their facts in order. Failures are retried in this process."""
         answer = self._ask(b"\0".join(os.fsencode(source.describe(name)) for name in names))
         if len(answer) != FACTS.size * len(names):
             return examine_names(source, names)
@@ -67,7 +66,7 @@ class ProcessBeside:
         ]
 
     def _ask(self, paths: bytes) -> bytes:
-        """Return the answer to a group, or less of it when the process is gone."""
+        """Send the paths to the worker and return its response, which is truncated if the worker has died."""
         try:
             self._requests.write(LENGTH.pack(len(paths)) + paths)
             self._requests.flush()
@@ -76,14 +75,14 @@ class ProcessBeside:
         return self._answers.read(FACTS.size * (paths.count(b"\0") + 1))
 
     def close(self) -> None:
-        """End it."""
+        """Kill the worker process and wait for it."""
         self.process.kill()
-        with suppress(OSError):  # what was not written any more
+        with suppress(OSError):  # flushing unsent input fails on the closed pipe
             self.process.communicate()
 
 
 def can_start() -> bool:
-    """Tell whether this program is Python itself: one that embeds it would be started anew."""
+    """Return whether `sys.executable` is Python itself, and not an application that embeds it."""
     return Path(sys.executable or "").name.startswith("python")
 
 
@@ -112,8 +111,8 @@ def _unpacked(name: str, values: tuple[bytes, bytes, bytes, int, int, int, bytes
 
 
 def main(descriptor: int) -> None:
-    """Examine groups until the standard input ends; the answers go to a descriptor."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # its parent decides
+    """Run the worker: examine the files named on standard input, and write the results to `descriptor`."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     requests = sys.stdin.buffer
     with open(descriptor, "wb") as answers:
         while length := requests.read(LENGTH.size):

@@ -1,4 +1,4 @@
-"""A batch under its submitter's choice of what becomes public."""
+"""Applies the submitter's choice of publication (published, unpublished or private) to a batch."""
 
 from __future__ import annotations
 
@@ -20,10 +20,13 @@ DISCLOSED: Final = (
 
 
 def choose(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
-    """Return the batch as it is submitted: with warnings about what its files disclose, or without its file names.
+    """Prepare a batch for the chosen kind of publication.
+
+    A published batch gets warnings about private data in its files. Any other batch loses the indices that
+    were derived from its file names.
 
     Raises:
-        BatchRejected: it is to be unpublished, but its seed lets anyone generate the images again.
+        BatchRejected: the batch is to be unpublished, but its seed lets anyone generate the images again.
     """
     publication = Publication.UNPUBLISHED if unpublished else Publication.PUBLISHED
     if private or not folder.public:

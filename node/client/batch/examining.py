@@ -1,7 +1,4 @@
-"""What is registered of images: files read, decoded and hashed, small ones many at once in arrays.
-
-The facts do not depend on which images are examined together.
-"""
+"""Reads, decodes and hashes the images of a batch. Small images are decoded in bulk, with the same results."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ if TYPE_CHECKING:
     from ....media.marks.model import Model
 
 GROUP_BYTES: Final = 2**20
-"""Of the files that are decoded together."""
+"""Image files are collected up to this total size, and then decoded together."""
 
 _LARGE_IMAGE: Final = threading.Lock()
 """Held while a large image is in memory: one may take 800 MB, and several threads examine images."""
@@ -32,7 +29,7 @@ _LARGE_IMAGE: Final = threading.Lock()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageFacts:
-    """What is registered of one image."""
+    """The hashes, size and marks of one image, as needed to register it. `look` is its perceptual hash."""
 
     name: str
     pixel_hash: bytes
@@ -43,26 +40,26 @@ class ImageFacts:
     size_bytes: int
     media_type: str
     watermark: WatermarkFacts | None = None
-    """None unless a manifest in the file names one."""
+    """The image's watermark; None unless a C2PA manifest in the file declares one."""
     model: Model | None = None
-    """The model that its manifest names."""
+    """The generator model that the image's C2PA manifest names."""
     disclosures: tuple[str, ...] = ()
-    """Kinds of private data in its metadata, in words."""
+    """Descriptions of the kinds of private data found in the image's metadata."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _File:
-    """An image as it was read, or why it could not be."""
+    """An image file's bytes, or the error from reading it."""
 
     name: str
     what: str
-    """The name as a person finds it."""
+    """The file's path as shown in messages."""
     data: bytes
     refusal: BatchRejected | None = None
 
 
 def examine_names(source: Source, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-    """Read images and return what is known of each, in order."""
+    """Read and hash the named images, and return for each, in order, its facts or its error."""
     found: list[ImageFacts | BatchRejected] = []
     files: list[_File] = []
     size = 0
@@ -77,7 +74,7 @@ def examine_names(source: Source, names: Sequence[str]) -> list[ImageFacts | Bat
 
 
 def _read(source: Source, name: str) -> _File:
-    """Read a file; one that cannot be read is refused as a damaged one is."""
+    """Read a file. A read error is stored in the result, not raised."""
     what = source.describe(name)
     try:
         return _File(name=name, what=what, data=source.read(name))
@@ -86,7 +83,7 @@ def _read(source: Source, name: str) -> _File:
 
 
 def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
-    """Return what is known of each image, in order."""
+    """Hash a group of files: simple PNGs in bulk and the others one by one. Results keep the input order."""
     found: dict[int, ImageFacts | BatchRejected] = {}
     for position, pixels, look in read_together([file.data for file in files]):
         found[position] = _facts(files[position], pixels, look)
@@ -94,7 +91,7 @@ def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
 
 
 def _examine(file: _File) -> ImageFacts | BatchRejected:
-    """Return what is known of an image that is decoded by itself."""
+    """Decode and hash one image file, and return its facts or its error."""
     if file.refusal is not None:
         return file.refusal
     try:
@@ -123,7 +120,7 @@ def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:
 
 
 def _disclosures(data: bytes) -> tuple[str, ...]:
-    if has_only_pixels(data):  # spares batches of small faces the readers of metadata
+    if has_only_pixels(data):  # skips the metadata parsers for batches of small faces
         return ()
     from ....media.marks.facts.disclosures import find_disclosures
 

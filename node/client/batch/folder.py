@@ -1,8 +1,8 @@
-"""A batch as it lies on disk, read and checked before anything is signed.
+"""Reads and checks a batch on disk before anything is signed.
 
-Owns the reading of a produced batch folder (layout: docs/batch-folder.md; neither torch nor the
-producer is needed), of plain folders and of zip archives of either. Every image is decoded and hashed here:
-what a folder says of its images is compared, never believed.
+A batch is a folder written by `facechain produce` (docs/batch-folder.md), a plain folder of images, or a zip
+archive of either. Every image is decoded and hashed here, and the hashes stored in the folder are checked
+against the results. torch is not needed.
 """
 
 from __future__ import annotations
@@ -42,12 +42,12 @@ PERCEPTUAL_FILE: Final = "perceptual.bin"
 STAGE_FILE: Final = "stage.json"
 IMAGES: Final = "images/"
 SIDECARS: Final = frozenset({MANIFEST_FILE, STAGE_FILE, NUMBERING_FILE})
-"""Files that `facechain generate` and `mark` leave beside their images."""
+"""Metadata files that `facechain generate` and `facechain mark` write next to their images."""
 
 MANIFEST_BYTES_MAX: Final = 2**28
-"""A million images take 150 MiB; the manifest is compared, not parsed."""
+"""Size limit of manifest.json. A million images take 150 MiB; the file is compared bytewise, not parsed."""
 JSON_BYTES_MAX: Final = 2**23
-"""Of the files that are parsed; 64 stage records at their limits take 5 MiB."""
+"""Size limit of the JSON files that are parsed. The largest valid list of 64 stages takes 5 MiB."""
 HASH_BYTES: Final = 32
 MAX_INDEX: Final = 2**32 - 1
 _NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
@@ -55,7 +55,7 @@ _NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFolder:
-    """A batch that was read and checked."""
+    """A batch read from disk and checked, with the records, hashes and stages needed to submit it."""
 
     path: Path
     names: tuple[str, ...]
@@ -69,38 +69,38 @@ class BatchFolder:
     """False when the producer marked the batch as private."""
     seed: bytes | None
     seed_commitment: bytes | None
-    """Of a private batch: what its generation record commits to."""
+    """For a private batch, the seed commitment that its generation stage states."""
     micro_batch: int
     manifest_hash: bytes
     stages: tuple[StageDraft, ...]
     model: str | None
     clustering: str | None
     filter: str | None
-    """References: the label of a stage, or 64 hex digits of a statement id."""
+    """The filter stage. Like `model` and `clustering`, it is a stage's label or a statement id in hex."""
     sizes: tuple[Sizes, ...] = ()
-    """How many images of which size follow each other; empty when all have that of the batch."""
+    """The runs of consecutive images of equal size; empty if all images have the same size."""
     left_out: tuple[str, ...] = ()
-    """Files of a plain folder that are no images."""
+    """The files in a plain folder that were omitted, for example because they are not images."""
     damaged: tuple[BatchRejected, ...] = ()
-    """Why images of a plain folder were skipped."""
+    """The error for each image that was skipped as damaged."""
     litter: tuple[str, ...] = ()
     """Hidden and system files and folders in a plain folder."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """How many images with which seed follow each other; empty when all have `seed`, which is that of the first."""
+    """(count, seed) for each run of images with the same watermark seed; empty if they all have `seed`."""
     warnings: tuple[str, ...] = ()
-    """Of watermarks that will not lead to this batch, and of manifests that do not fit their images."""
+    """Warnings for the user, such as about watermarks that will not lead to this batch."""
     source: Source | None = None
-    """Where the images are when `path` does not lead to them."""
+    """The source of the images, if they were given as a list and so cannot be opened through `path`."""
     marked_model: Model | None = None
     """The model that the manifests of all images name, if the batch's model is taken from them."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """Kinds of private data in the metadata of a plain folder's images, each with the files that have it."""
+    """Each kind of private data found in the images' metadata, with the files that contain it."""
     has_indices_from_names: bool = False
     """Whether the records' generator indices are the numbers in the file names of a plain folder."""
 
     @property
     def omitted(self) -> tuple[str, ...]:
-        """Files that are not in the batch: those that are no images, and damaged ones."""
+        """The files that are not part of the batch, because they are not images or are damaged."""
         return (*self.left_out, *(item.what for item in self.damaged))
 
 
@@ -112,10 +112,10 @@ def read_batch(
 ) -> BatchFolder:
     """Read and check a produced batch, a folder of images, a zip archive of either, or one image.
 
-    With `skip_damaged`, a plain folder goes without the images that cannot be registered.
+    With `skip_damaged`, the images of a plain folder that cannot be registered are omitted.
 
     Raises:
-        BatchRejected: names the files, what was expected and what came.
+        BatchRejected: the batch is invalid; the message names the files.
     """
     with open_source(path, keep_broken=True) as opened:
         source = _batch_root(opened)
@@ -127,7 +127,7 @@ def read_batch(
 def read_images(
     images: Sequence[Path | bytes], *, on_progress: Progress = lambda _done, _total: None
 ) -> BatchFolder:
-    """Read and check images that come one by one, as files or as their bytes; BatchRejected as in `read_batch`."""
+    """Read and check a list of images, given as paths or bytes, as one batch. Raise BatchRejected if it is invalid."""
     source = ListedImages(images)
     return replace(_read_plain(Path(f"{len(images)} images"), source, on_progress), source=source)
 
@@ -135,9 +135,10 @@ def read_images(
 def read_objects(
     folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (file hash, bytes) of every image once, in record order; BatchRejected when one has changed.
+    """Yield the file hash and bytes of each distinct image of a batch, in record order.
 
-    ``wanted``: file hashes of the only ones that are read.
+    With `wanted`, read only those file hashes. Raise BatchRejected if a file has changed since the batch was
+    read.
     """
     sent: set[bytes] = set()
     known = folder.source
@@ -162,7 +163,7 @@ def _batch_root(source: Source) -> Source:
 
 
 def _top(source: Source) -> str:
-    """Return the one folder that holds all files, with its slash, as when a folder was packed; "" without one."""
+    """Return the single top-level folder that contains all files, with a trailing slash, or "" if there is none."""
     tops = {"".join(name.partition("/")[:2]) for name in source.names}
     top = tops.pop() if len(tops) == 1 else ""
     return top if top.endswith("/") else ""
@@ -227,7 +228,7 @@ def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[st
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
-    """Name the model that the manifests of all images name, unless the folder has stage records of its own."""
+    """Add a model stage if all images' manifests name the same model, and the folder has no stages of its own."""
     model = next(filter(None, models), None)
     if folder.stages or model is None:
         return folder
@@ -240,7 +241,7 @@ def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchF
 
 
 def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
-    """Put the images of one seed side by side within each size, those without a seed last."""
+    """Within each run of equal size, group the images by watermark seed, those without a seed last."""
     if not seeds:
         return images
     ordered: list[ImageFacts] = []
@@ -262,14 +263,14 @@ def _check_none_produced(source: Source) -> None:
 
 
 def _sidecars(source: Source) -> frozenset[str]:
-    """Return the files that count for the batch, or say nothing new; other programs write a manifest.json, too."""
+    """Return the names of facechain's own metadata files. A manifest.json counts only next to a stage.json."""
     top = _top(source)
     own = [top + name for name in SIDECARS] if top + STAGE_FILE in source.names else []
     return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
 
 
 def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
-    """Return the stage records that a run left beside its images, none when there are none."""
+    """Load the stage records from the stage.json next to the images; empty if there is no such file."""
     name = _top(source) + STAGE_FILE
     if name not in source.names:
         return ()
@@ -283,7 +284,7 @@ def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:
 
 
 def _indices(names: Sequence[str]) -> list[int]:
-    """Return the generator indices that all names give, else the positions."""
+    """Return the numbers in the file names as generator indices if all are valid and distinct, else 0, 1, 2, ..."""
     found = [_NUMBERED.fullmatch(name) for name in names]
     numbers = [int(match[1]) for match in found if match is not None]
     if len(numbers) == len(names) == len(set(numbers)) and max(numbers) <= MAX_INDEX:
@@ -343,7 +344,7 @@ def _records(source: Source, facts: _Facts) -> Records:
 
 
 def _compare(source: Source, facts: _Facts, records: Records, images: Sequence[ImageFacts]) -> None:
-    """Check every statement of the folder about its images against the images themselves."""
+    """Check a produced batch's stored hashes, size and manifest against its actual images."""
     for record, image in zip(records, images, strict=True):
         for what, expected, got in (
             ("pixel hash", record.pixel_hash, image.pixel_hash),
@@ -376,7 +377,7 @@ def _compare(source: Source, facts: _Facts, records: Records, images: Sequence[I
 
 
 def _compare_looks(source: Source, looks: bytes, *, public: bool) -> None:
-    """Refuse a public folder without its perceptual hashes, though they follow from the images: a part of it is gone."""
+    """Check perceptual.bin against the images. A public batch without that file is incomplete, and is rejected."""
     is_there = PERCEPTUAL_FILE in source.names
     column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
     if is_there and column != looks:
@@ -417,7 +418,7 @@ def _json(source: Source, name: str, expected_format: str) -> dict[str, Any]:
 
 
 class _Facts:
-    """Fields of batch.json with their types."""
+    """Typed access to the fields of batch.json. An invalid field raises BatchRejected."""
 
     def __init__(self, content: dict[str, Any], what: str) -> None:
         self.content = content

@@ -1,7 +1,7 @@
-"""The images of a batch: examined many at once, in a bounded pool of threads and in processes beside this one.
+"""Hashes the images of a batch in parallel, with threads and worker processes, and builds the batch's manifest.
 
-Owns who examines which images, and the manifest over all of them. It opens no file itself. The facts and their order do not
-depend on the number of threads and processes, nor on which images are examined together.
+The results and their order do not depend on the number of threads and processes, or on how images are
+grouped.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ from .source import BatchRejected
 MANIFEST_FORMAT: Final = "facechain-manifest-1"
 IMAGES_MAX: Final = 2**20
 DECODERS: Final = min(8, (os.cpu_count() or 1) + 1)
-"""Threads that read and decode images; files, decoders, hashes and arrays need no interpreter's lock."""
+"""The number of threads that read and decode images. That work mostly releases the GIL."""
 
 GROUP_IMAGES: Final = 256
 SMALL_BYTES: Final = 2**14
-"""Images that are examined together, and the size of their files: small ones cost less in arrays."""
+"""Images whose files average less than this are treated as small, and decoded in bulk."""
 
 GROUPS_EACH: Final = 4
-"""Groups for each thread at least, so that none is left with most of a small folder."""
+"""Least number of groups for each thread, so that a small folder is still spread evenly."""
 
 DECODE_AHEAD: Final = 2 * DECODERS
 SMALL_AHEAD: Final = 16
-"""Groups of images under way at once, and of small ones where processes take some of them."""
+"""Groups of small images in progress at once, if worker processes are running."""
 
 PROCESSES: Final = min(7, (os.cpu_count() or 1) - 1)
 PROCESSES_FROM: Final = 4_096
-"""Processes beside this one, and the number of small images for which they are worth starting."""
+"""Least number of small images for which worker processes are worth starting."""
 
 Progress = Callable[[int, int], None]
-"""Called with (images done, images in all)."""
+"""A progress callback, called with the number of images done and the total."""
 
 
 def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
-    """Return the manifest byte for byte as it is hashed (docs/batch-folder.md)."""
+    """Return the exact bytes of the batch's manifest.json, whose hash is registered (docs/batch-folder.md)."""
     objects = [
         {"media_type": image.media_type, "name": image.file_hash.hex(), "size": image.size_bytes}
         for image in images
@@ -57,7 +57,7 @@ def manifest_bytes(images: Sequence[ImageFacts]) -> bytes:
 
 
 def examine_all(path: Path, source: Source, names: Sequence[str], on_progress: Progress) -> list[ImageFacts]:
-    """Decode every image in a bounded pool; BatchRejected at the first one that is refused or of another size."""
+    """Hash all images in parallel. Raise BatchRejected at the first that is invalid or differs in size."""
     images: list[ImageFacts] = []
     for found in examine_each(path, source, names, on_progress):
         if isinstance(found, BatchRejected):
@@ -70,10 +70,10 @@ def examine_all(path: Path, source: Source, names: Sequence[str], on_progress: P
 def examine_each(
     path: Path, source: Source, names: Sequence[str], on_progress: Progress
 ) -> Iterator[ImageFacts | BatchRejected]:
-    """Examine images in a bounded pool; yield what is known of each in order, or why it cannot be registered.
+    """Hash images in parallel, and yield for each, in order, its facts or the reason why it cannot be registered.
 
-    Small files are examined a group at a time: threads that read many of them wait for each other. Where a folder has
-    thousands, other processes take some of them.
+    Small files are examined one group at a time in this process, since threads would contend for the GIL. If
+    there are thousands, worker processes share the work.
     """
     if not names:
         raise BatchRejected(str(path), expected="at least one image", got="none")
@@ -109,7 +109,7 @@ def examine_each(
 
 
 class _SmallImages:
-    """Groups of small images, each examined where there is a place: one here, and one in every process beside this one."""
+    """Hands each group of small images to a free slot: this process has one, and so has each worker process."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -119,12 +119,12 @@ class _SmallImages:
 
     @property
     def ahead(self) -> int:
-        """Groups under way at once; while a process starts, others examine as many."""
+        """How many groups to keep in progress; more with workers, so that their start-up does not stall the rest."""
         return SMALL_AHEAD if self._processes else 1
 
     def expect(self, images: int) -> None:
-        """Start processes if so many images are worth it."""
-        # They open files by path, so they would follow a link that the source refuses.
+        """Start the worker processes if the number of remaining `images` justifies it."""
+        # Workers open files by path, so they would follow a symbolic link that the source refuses.
         is_plain = isinstance(self._source, FolderSource) and not self._source.refused
         is_worth_it = images >= PROCESSES_FROM and is_plain and can_start()
         if self._processes or not is_worth_it:
@@ -135,7 +135,7 @@ class _SmallImages:
                 self._places.put(self._processes[-1])
 
     def examine(self, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-        """Return what is known of each image, in order."""
+        """Examine a group of images in the next free slot, and return their facts or errors in order."""
         place = self._places.get()
         try:
             return examine_names(self._source, names) if place is None else place.examine(self._source, names)
@@ -144,7 +144,7 @@ class _SmallImages:
                 self._places.put(place)
 
     def close(self) -> None:
-        """End the processes."""
+        """End the worker processes."""
         for process in self._processes:
             process.close()
 

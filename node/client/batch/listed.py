@@ -1,4 +1,4 @@
-"""Images that a program names one by one, as a source of a batch: files, or their bytes in memory."""
+"""Adapts a list of images, given as paths or bytes, to the `Source` interface from which batches are read."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from .source import BatchRejected
 
 
 class ListedImages:
-    """See :class:`Source`. The names are the places in the list, which become the generator indices."""
+    """A `Source` for a list of images. Each is named after its position, which becomes its generator index."""
 
     def __init__(self, images: Sequence[Path | bytes]) -> None:
-        given: Sequence[object] = images  # a program may not be typed, and text is a sequence, too
+        given: Sequence[object] = images  # callers may be untyped, and a str is a sequence too
         for image in given:
             if not isinstance(image, Path | bytes):
                 raise BatchRejected(
@@ -27,7 +27,6 @@ class ListedImages:
         self.names = tuple(f"{number:08d}.png" for number in range(len(images)))
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        """See :class:`Source`."""
         image = self.image(name)
         if isinstance(image, Path):
             return read_path(str(image), max_bytes, BatchRejected)
@@ -36,14 +35,13 @@ class ListedImages:
         return image
 
     def head(self, name: str) -> bytes:
-        """See :class:`Source`."""
         return self.read(name)[:HEAD_BYTES]
 
     def describe(self, name: str) -> str:
-        """Return the path of a file, or the place of bytes in the list, from 0."""
+        """Return the image's name for messages: its path, or "image N" if it was given as bytes."""
         image = self.image(name)
         return str(image) if isinstance(image, Path) else f"image {int(name.partition('.')[0])}"
 
     def image(self, name: str) -> Path | bytes:
-        """Return what was given under a name."""
+        """Return the path or bytes that `name` stands for."""
         return self._images[int(name.partition(".")[0])]

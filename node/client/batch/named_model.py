@@ -1,4 +1,4 @@
-"""The model that a submitter names for a batch, checked against what the batch itself says."""
+"""Adds the model given with `--model` to a batch, after checking it against the images' manifests."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
-    """Return a batch that names this model. The images' manifests may add its version or the hash of its weights.
+    """Return the batch with a stage for `model`. The images' manifests may supply its version or weights hash.
 
     Raises:
         BatchRejected: the manifests name another model, or the batch has stage records of its own.

@@ -1,7 +1,7 @@
-"""The seed and number under which each watermarked image is registered, so that its watermark leads to the registration.
+"""Finds the seed and number under which each watermarked image must be registered for its watermark to resolve.
 
-Owns where a seed is looked for: in the manifests of the images, and in the sidecar files that `facechain mark` leaves in
-the batch or in a folder around it. A watermark that will lead nowhere is reported.
+Seeds are taken from the images' C2PA manifests, and from the sidecar files that `facechain mark` writes in
+the batch's folder or a parent folder. A watermark that will not lead to the registration causes a warning.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ CHANGED: Final = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Numbers:
-    """What the watermarks of a batch ask for."""
+    """The watermark seeds and numbers of a batch's images, with warnings about those that could not be determined."""
 
     by_name: Mapping[str, tuple[bytes, int]]
     """Seed and number of each image whose watermark can lead to its registration."""
@@ -55,19 +55,19 @@ class Numbers:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Entry:
-    """The nearest sidecar of an image, and the image's path below it."""
+    """The nearest watermark sidecar file of an image, and the image's path relative to it."""
 
     numbering: Numbering
     name: str
 
     @property
     def code(self) -> bytes | None:
-        """What the sidecar has for this name. Another image may have taken the name since."""
+        """The watermark code that the sidecar lists for this file name. The file may have been replaced since."""
         return self.numbering.code_of(self.name) if self.name in self.numbering.numbers else None
 
 
 def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Numbers:
-    """Return the seeds and numbers of a batch's images.
+    """Return the watermark seed and number of each image in a batch.
 
     Raises:
         BatchRejected: a sidecar file is damaged.
@@ -97,15 +97,15 @@ def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Nu
 
 
 def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
-    """Return the generator index of each image; those without a number get the following ones."""
+    """Return each image's generator index: its watermark number, or else the next number after the highest."""
     following = count(max(numbers.values()) + 1)
     return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
 
 
 def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, list[int]] | None:
-    """Return the seed and the indices that a batch's one sidecar has for these names; None when it has none.
+    """Return the seed and generator indices that a batch's only sidecar file lists for `names`, or None.
 
-    No image is looked at; `find_numbers` does that.
+    Unlike `find_numbers`, this does not read the images.
 
     Raises:
         BatchRejected: the sidecar is damaged, or there are several.
@@ -118,30 +118,30 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
 
 
 def _start(seed: bytes) -> bytes:
-    """Return how the watermarks of a seed begin."""
+    """Return the prefix that all watermark codes of a seed share."""
     return split_code(watermark_code(seed, 0))[0]
 
 
 def _code_of(source: Source, image: ImageFacts, entry: _Entry | None) -> tuple[bytes | None, str | None]:
-    """Return what an image's watermark says, and what the user is to be warned of."""
+    """Return an image's watermark code, and the template of a warning for the user. Either may be None."""
     if (found := image.watermark) is not None:
         return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
-    # The file lies among marked ones, and a program may have removed its manifest.
+    # The file is in a folder of marked images, and another program may have removed its manifest.
     from ....media.watermark.embedding import LEAST_SIDE
 
     by_name = None if entry is None else entry.code
     if min(image.width, image.height) < LEAST_SIDE:
-        return by_name, None  # only a TrustMark fits into it, and that cannot be read here
+        return by_name, None  # only a TrustMark fits such a small image, and that cannot be read here
     data = source.read(image.name)
     try:
         code = read_code(data, decode_image(data))
-    except ImageRejected as error:  # it was replaced meanwhile
+    except ImageRejected as error:  # the file changed after it was first read
         raise BatchRejected(source.describe(image.name), expected=error.expected, got=error.got) from error
     return code, NOT_CONFIRMED if code is None and by_name is not None else None
 
 
 def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Numbering], dict[str, _Entry]]:
-    """Return all sidecars of a batch, and an entry for each image in a folder into which `mark` has written."""
+    """Load the batch's watermark sidecar files, and map each image that one of them covers to its nearest one."""
     inside = {
         name.removesuffix(NUMBERING_FILE): _decode(
             source.read(name, max_bytes=NUMBERING_BYTES_MAX), source.describe(name)
@@ -154,13 +154,13 @@ def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Nu
     for file, below in ({} if "" in inside else _around(path, source, names)).items():
         sidecars.append(_read(file))
         entries |= _entries(sidecars[-1], below)
-    for top in sorted(inside):  # a nearer sidecar comes later
+    for top in sorted(inside):  # deeper sidecars come later and override the others
         entries |= _entries(inside[top], {name: name[len(top) :] for name in names if name.startswith(top)})
     return sidecars, entries
 
 
 def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Entry]:
-    """`below`: by the name of each image in the batch, its path below the sidecar."""
+    """Map images to a sidecar if it lists files of their folder. `below` gives their paths relative to the sidecar."""
     folders = {name.rpartition("/")[0] for name in numbering.numbers}
     return {
         name: _Entry(numbering=numbering, name=own)
@@ -170,7 +170,7 @@ def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Entry
 
 
 def _around(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
-    """Return the sidecars on the disk around a batch, each with the paths of the images below it."""
+    """Find sidecar files in the parent folders of a batch. Map each to its images' names and relative paths."""
     if not isinstance(source, ListedImages):
         file = _numbering_above(path.absolute()) if path.is_dir() else None
         if file is None:
@@ -187,7 +187,7 @@ def _around(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict
 
 
 def _numbering_above(folder: Path) -> Path | None:
-    """Return the nearest sidecar in a folder or around it."""
+    """Return the path of the nearest watermark sidecar file in `folder` or its parents."""
     files = (each / NUMBERING_FILE for each in (folder, *folder.parents))
     return next((file for file in files if file.is_file()), None)
 

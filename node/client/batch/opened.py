@@ -1,4 +1,4 @@
-"""The source of a batch: a folder, a zip archive, or one image."""
+"""Opens a folder, a zip archive or a single image as a `Source` from which a batch is read."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ EXPECTED: Final = "a folder, a zip archive or an image"
 
 @contextmanager
 def open_source(path: Path, *, keep_broken: bool = False) -> Iterator[Source]:
-    """Open a folder, a zip archive or an image for reading; BatchRejected when it is none of them.
+    """Open a folder, a zip archive or an image for reading. Raise BatchRejected for anything else.
 
-    With `keep_broken`, an archive inside that does not open is a file that cannot be read.
+    With `keep_broken`, a damaged nested archive is listed as an unreadable file instead of raising an error.
     """
     if holds_many(path):
         with open_container(path, keep_broken=keep_broken, error=BatchRejected) as source:

@@ -1,7 +1,6 @@
-"""A folder as people keep it: images of several sizes, among captions, tables and read-me files.
+"""Reads an ordinary folder as a batch: images of several sizes, mixed with captions, tables and other files.
 
-Owns the order of the images, and what is told of the other files. Nothing is left out unnamed, and all
-damaged images are named at once.
+Images are grouped by size. Every omitted file is reported, and all damaged images are reported in one error.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ SKIPPED: Final = "to leave them out, add --skip-damaged"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sizes:
-    """Images of one size, side by side in a batch."""
+    """A run of `count` consecutive images of the same size in a batch."""
 
     count: int
     width: int
@@ -33,16 +32,16 @@ class Sizes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PlainImages:
-    """The images of a folder, those of one size side by side."""
+    """The examined images of an ordinary folder, grouped by size, and the files that were omitted."""
 
     images: tuple[ImageFacts, ...]
     left_out: tuple[str, ...]
-    """Other files, and copies in archives beside their originals."""
+    """The files that are not images, and archive members that duplicate a file outside the archive."""
     damaged: tuple[BatchRejected, ...]
 
     @property
     def sizes(self) -> tuple[Sizes, ...]:
-        """Return how many images of which size follow each other."""
+        """The runs of consecutive images of equal size."""
         runs = [(size, len(list(run))) for size, run in groupby(self.images, key=_size)]
         return tuple(Sizes(count=count, width=width, height=height) for (width, height), count in runs)
 
@@ -50,10 +49,11 @@ class PlainImages:
 def read_images_of(
     path: Path, source: Source, beside: frozenset[str], on_progress: Progress, *, skip_damaged: bool
 ) -> PlainImages:
-    """Examine every image of a source; `beside` are files that are read otherwise.
+    """Examine every image of a source. `beside` names the metadata files that the caller reads itself.
 
     Raises:
-        BatchRejected: there is no image, or some are refused and `skip_damaged` is not set. It names all of them.
+        BatchRejected: there is no image, or some are invalid and `skip_damaged` is not set. It names all of
+            them.
     """
     chosen, others = split_images(path, source, beside=beside, error=BatchRejected)
     images: list[ImageFacts] = []
@@ -80,7 +80,7 @@ def _size(image: ImageFacts) -> tuple[int, int]:
 
 
 def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[ImageFacts]:
-    """Leave out what an archive in a folder holds again of the files beside it."""
+    """Drop the images inside nested archives that are identical to a file outside those archives."""
     if not isinstance(source, NestedSource):
         return images
     beside = {image.file_hash for image in images if not source.is_packed(image.name)}
@@ -88,7 +88,7 @@ def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[Ima
 
 
 def _all_of(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
-    """Return one refusal that names every image with its reason."""
+    """Combine the errors of all damaged images into one. `count` is the total number of images."""
     if len(damaged) == 1:
         (only,) = damaged
         advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None

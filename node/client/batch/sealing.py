@@ -1,7 +1,7 @@
-"""The images of a private batch, sealed for its viewers before they leave this machine.
+"""Encrypts the images of a private batch for its viewers, before they leave this machine.
 
-Owns which bytes are uploaded and which hashes are registered: a record names the file that nodes hold, so the file hash of
-a sealed image is that of the sealed file. The format is that of `keys.sealed_files`.
+A record's file hash identifies the file that nodes store, so for an encrypted batch it is the hash of the
+encrypted file. The format is defined in `keys.sealed_files`.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from .folder import BatchFolder
 
 SEALED_BYTES_MAX: Final = 24 << 20
-"""What a node with the default settings accepts of one file."""
+"""The largest encrypted file that a node with the default settings accepts."""
 
 
 def sealed_records(folder: BatchFolder, author: LedgerKey, max_bytes: int = SEALED_BYTES_MAX) -> Records:
-    """Return the records of an author's batch with the file hashes of its sealed images.
+    """Return the batch's records, with each file hash replaced by the hash of the encrypted file.
 
     Raises:
-        BatchRejected: an image is too large for a node once it is sealed, or has changed.
+        BatchRejected: an encrypted image exceeds `max_bytes`, or a file has changed since it was read.
     """
     from ....consensus.base.hashing import sha256
     from ....consensus.records import Records
@@ -50,7 +50,7 @@ def sealed_records(folder: BatchFolder, author: LedgerKey, max_bytes: int = SEAL
 def read_sealed_objects(
     key: bytes, folder: BatchFolder, wanted: frozenset[bytes] | None = None
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Return (file hash, bytes) of every sealed image once, as `read_objects` does of plain ones."""
+    """Encrypt each distinct image, and yield the encrypted file's hash and bytes; see `read_objects`."""
     from ....consensus.base.hashing import sha256
 
     sealed = (seal(data, key) for _, data in read_objects(folder))
@@ -58,4 +58,4 @@ def read_sealed_objects(
     found = (item for item in named if wanted is None or item[0] in wanted)
     return islice(
         found, None if wanted is None else len(wanted)
-    )  # once it has them all, nothing more is read
+    )  # stop reading once all wanted files are found

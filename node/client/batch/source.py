@@ -1,4 +1,4 @@
-"""The sources of `media.files` as the client uses them: they raise `BatchRejected`."""
+"""Defines `BatchRejected`, and versions of the folder and zip readers of `media.files` that raise it."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from ....media.files.file_names import is_litter
 from ..base.errors import UsageError
 
 
-class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageError's attributes and line apply
-    """A folder, archive or file is not what a batch can be made of."""
+class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageError's attributes and message win
+    """A folder, archive or file cannot be used as a batch of images."""
 
     code: Final = "batch-rejected"
 
@@ -31,14 +31,14 @@ class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageErro
 
 
 class FolderSource(source.FolderSource):
-    """A folder and what lies below it."""
+    """Reads the files of a folder and its subfolders, raising `BatchRejected` on errors."""
 
     def __init__(self, root: Path) -> None:
         super().__init__(root, error=BatchRejected)
 
 
 class ZipSource(source.ZipSource):
-    """The members of a zip archive."""
+    """Reads the members of a zip archive, raising `BatchRejected` on errors."""
 
     def __init__(self, path: Path, archive: zipfile.ZipFile, *, size_bytes: int | None = None) -> None:
         super().__init__(path, archive, size_bytes=size_bytes, error=BatchRejected)
@@ -46,7 +46,7 @@ class ZipSource(source.ZipSource):
 
 @contextmanager
 def open_archive(path: Path, file: IO[bytes]) -> Iterator[ZipSource]:
-    """Open a zip archive, which errors call `path`, without the archives in it."""
+    """Open a zip archive from a file object, without expanding nested archives. `path` names it in errors."""
     size = file.seek(0, os.SEEK_END)
     try:
         archive = open_zip(file, max_members=source.FILES_MAX)
@@ -57,10 +57,10 @@ def open_archive(path: Path, file: IO[bytes]) -> Iterator[ZipSource]:
 
 
 def is_ignored(name: str) -> bool:
-    """Tell whether a file is hidden or was made by an operating system."""
+    """Return whether a file is hidden or was created by an operating system."""
     return is_litter(name)
 
 
 def check_count(path: Path, count: int) -> None:
-    """Refuse a source with too many files."""
+    """Raise BatchRejected if `count` exceeds the limit of files in one folder or archive."""
     source.check_count(path, count, BatchRejected)

@@ -1,7 +1,7 @@
-"""Stage records as a batch brings them: payloads whose references are not statement ids yet.
+"""Reads the stage records of a batch folder (docs/batch-folder.md), and turns them into statement payloads.
 
-Owns the reading of the list (docs/batch-folder.md) and the step from a record to a payload once the
-statements before it are signed.
+On disk, stages refer to each other by label. The labels are replaced by statement ids as the stages are
+signed.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from ....media.marks.model import Model
 
 MODEL_LABEL: Final = "model"
-"""Label of the stage record of a named model."""
+"""The label of the stage record that `model_stage` creates."""
 STAGES_MAX: Final = 64
-"""Stage records of one batch."""
+"""Most stage records in one batch."""
 
 UNNAMED_MODEL: Final = "unnamed"
 
@@ -32,7 +32,7 @@ _ID: Final = re.compile(r"[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageDraft:
-    """One stage record; `inputs` are labels of earlier records or 64 hex digits of a statement id."""
+    """A stage that is not yet signed. `inputs` are labels of earlier stages, or statement ids in hex."""
 
     label: str
     stage_type: StageType
@@ -66,7 +66,7 @@ def model_stage(model: Model) -> StageDraft:
 
 
 def is_statement_id(reference: str) -> bool:
-    """Tell whether a reference names a statement on chain rather than a label."""
+    """Return whether a stage reference is a statement id (64 hex digits) rather than a label."""
     return _ID.fullmatch(reference) is not None
 
 
@@ -76,10 +76,10 @@ def resolve(reference: str, ids: Mapping[str, bytes]) -> bytes:
 
 
 def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple[tuple[StageDraft, ...], str]:
-    """Return the stages and the model of a batch whose files are not published; the model's stage says so.
+    """Add the "unpublished" flag to the model's stage, creating one if needed. Return the stages and its label.
 
     Raises:
-        BatchRejected: the model is a stage that is on the chain already, or its stage is full.
+        BatchRejected: the model's stage is already on the chain, or has no space for another detail.
     """
     if model is None:
         model = "unpublished-files"
@@ -104,7 +104,7 @@ def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple
 
 
 def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
-    """Read the list of a file; BatchRejected names the file, the record and what is wrong with it."""
+    """Parse and validate a JSON list of stage records. `what` names the file in a BatchRejected error."""
     if not isinstance(value, list) or len(value) > STAGES_MAX:
         raise BatchRejected(
             f"{what}: stages", expected=f"a list of at most {STAGES_MAX}", got=repr(value)[:80]
@@ -123,7 +123,7 @@ def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
 
 
 def _read(item: Any, where: str) -> StageDraft:
-    """Read one record and put it through the payload's own decoder, which knows every limit."""
+    """Parse one stage record, and check its limits by a round trip through the consensus decoder."""
     try:
         draft = StageDraft(
             label=_text(item["label"]),

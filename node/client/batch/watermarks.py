@@ -1,7 +1,8 @@
-"""What an image file says about its watermark (the 8 bytes, and the seed that they stand for) and about its model.
+"""Reads an image's watermark code, its seed and its generator model from the pixels and the C2PA manifests.
 
-Manifests are read without checking a signature, so nothing here rests on their word. Our own watermark is read from the
-pixels. A TrustMark needs trained models, so it is taken from a manifest that was made for exactly these pixels.
+Manifest signatures are not checked, so facechain's own watermark is always read from the pixels. Reading a
+TrustMark needs trained models, so its code is taken from the manifest, provided that this names exactly these
+pixels.
 """
 
 from __future__ import annotations
@@ -20,24 +21,24 @@ if TYPE_CHECKING:
     from ....media.marks.model import Model
 
 SMALLEST_SIDE: Final = 96
-"""No watermark is read from an image with a shorter side, so its manifest is not looked for."""
+"""Smallest side, in pixels, of an image that can carry a watermark. Smaller images are not searched for one."""
 SEED_BYTES: Final = 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WatermarkFacts:
-    """Of a file with a manifest that names a watermark."""
+    """The watermark of a file whose C2PA manifest declares one."""
 
     code: bytes | None
-    """What the watermark says; None when it could not be confirmed."""
+    """The 8-byte watermark code; None if it could not be confirmed."""
     seeds: tuple[bytes, ...]
-    """Those that the file's manifests offer. Whether one fits the code is not checked yet."""
+    """The seeds stated in the file's manifests, not yet checked against the code."""
     fits_manifest: bool
     """Whether the manifest names these pixels and this code."""
 
 
 def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> WatermarkFacts | None:
-    """Return what is known of a file's watermark; None when no manifest in it names one."""
+    """Return a file's watermark code and seeds; None if no manifest in it declares a watermark."""
     if min(pixels.width, pixels.height) < SMALLEST_SIDE or b"c2pa" not in data:
         return None
     from ....media.marks.manifest import SEED, TRUSTMARKED, WATERMARK
@@ -60,7 +61,7 @@ def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> Waterma
 
 
 def read_model(data: bytes) -> Model | None:
-    """Return the model that the newest manifest of ours names; None without one that a stage could hold."""
+    """Return the model named in the file's newest facechain manifest; None if there is none or it is invalid."""
     if b"c2pa.ai-disclosure" not in data:
         return None
     from ....media.marks.manifest import model_in
@@ -72,7 +73,7 @@ def read_model(data: bytes) -> Model | None:
 
 
 def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> bytes | None:
-    """Return what our own watermark in a file says, whether it was set as the image is stored or as it is displayed."""
+    """Read facechain's watermark code from the pixels, trying both the stored and the displayed orientation."""
     from ....media.watermark.reading import read, read_in_file, read_whole
 
     found = read_in_file(data, pixels, read if may_be_cropped else read_whole)
@@ -80,7 +81,7 @@ def read_code(data: bytes, pixels: Pixels, *, may_be_cropped: bool = False) -> b
 
 
 def _registrations(data: bytes) -> list[dict[str, Any]]:
-    """Return our assertion of each manifest, newest first: another signer may have added a manifest to ours."""
+    """Return facechain's registration assertion from each manifest, newest first. Other signers may add manifests."""
     from ....media.marks.manifest_store import REGISTRATION, find_store, read_assertions, split_store
 
     store = find_store(data)

@@ -1,4 +1,4 @@
-"""Measure 1.2: whether an image still has the C2PA manifests that others signed before it was marked."""
+"""Checks measure 1.2 of the Code of Practice: that marking an image kept the C2PA manifests that it already had."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ def manifests_in(data: bytes) -> dict[str, bytes] | None:
 def has_lost_marks(
     manifests: dict[str, bytes] | None, problems: Iterable[str], expected: Collection[str]
 ) -> bool:
-    """Tell whether an earlier manifest is missing or was changed.
+    """Return whether an earlier C2PA manifest of a file is missing or was changed.
 
-    `problems` are C2PA's failure codes for the file, and `expected` the labels of the manifests in its original.
+    `problems` are C2PA's failure codes for the file, and `expected` the labels of the manifests in its
+    original.
     """
     if manifests is None:
         return True
@@ -42,7 +43,7 @@ def has_lost_marks(
 
 
 def manifests_of_originals(folder: Path, names: Collection[str]) -> dict[str, frozenset[str]]:
-    """Return the manifest labels of each marked file's original: the file with its name, or else with another extension."""
+    """Map each marked file's name to the manifest labels of its original, matched by name and else by stem."""
     found = {}
     with open_source(folder) as source:
         known = set(source.names)

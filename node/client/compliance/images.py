@@ -1,7 +1,7 @@
-"""Examines images of a registered batch for their marks, as the node holds them or as they are in a folder.
+"""Checks the marks in a sample of a registered batch's images, taken from the node or from a local folder.
 
-An image of a public batch counts only if its file is the registered one. Of a batch whose files are not published, no
-image or copy is sent to the node.
+An image of a public batch counts only if its file is the registered one. For a batch whose files are not
+published, no image or copy is sent to the node.
 """
 
 from __future__ import annotations
@@ -26,25 +26,25 @@ if TYPE_CHECKING:
     from ..base.api import NodeApi
 
 COPY_QUALITY: Final = 75
-"""Of the JPEG copy without metadata that has to lead back to the image."""
+"""The JPEG quality of the stripped copy with which the robustness of the marks is tested."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LookedAt:
-    """What one image carries."""
+    """The marks found in one sampled image, for the compliance report."""
 
     manifest: dict[str, Any] | None
-    """As `media.marks.reading` reports it."""
+    """The image's C2PA manifest, as `media.marks.reading` reports it."""
     has_watermark: bool
     is_recovered: bool
-    """A copy without metadata leads back to the manifest or, if the file is not published, to the registration."""
+    """Whether a copy without metadata leads back to the manifest or, for an unpublished file, to the registration."""
     has_self_made_signer: bool = False
-    """Its signer's certificate does not come from a public authority."""
+    """Whether the signer's certificate does not come from a public authority."""
     has_earlier_marks: bool = False
     has_lost_marks: bool = False
-    """It has manifests from before it was marked; one of them is missing or was changed."""
+    """Whether a manifest from before the image was marked is missing or was changed."""
     has_original: bool = False
-    """It was compared with the file from which it was made."""
+    """Whether the image was compared with its original from before marking."""
 
     @property
     def is_marked(self) -> bool:
@@ -71,10 +71,10 @@ async def look_at_images(
     originals: Path | None = None,
     tracer: CopyTracer | None = None,
 ) -> AsyncIterator[LookedAt]:
-    """Yield what each of these images carries; those that are not available are left out.
+    """Yield the marks found in each record's image, skipping images that are not available.
 
-    `roots` are trusted beside `trust`. `originals` has the files from before marking, under the names they have in
-    `folder`. With a `tracer`, a copy has to lead to the registration instead of the manifest.
+    `roots` are trusted in addition to `trust`. `originals` has the files from before marking, named as in
+    `folder`. With a `tracer`, a stripped copy must lead to the registration instead of the manifest.
     """
     from ....consensus.base.hashing import sha256
 
@@ -113,7 +113,7 @@ class CopyTracer:
     trustmarks: TrustMarkReader
 
     async def leads_to(self, copy: bytes, record: Record) -> bool:
-        """Tell whether a copy is traced to this record."""
+        """Return whether looking up the copy finds this record of the batch."""
         from ....media.verdict.audited_image import examine_image
 
         registry = (RemoteRegistry if self.has_perceptual_hashes else _WatermarkRegistry)(
@@ -130,7 +130,7 @@ class CopyTracer:
 
 
 class _WatermarkRegistry(RemoteRegistry):
-    """For a batch that keeps its perceptual hashes to itself: the node is not told them here either."""
+    """A registry without the visual search, so that a private batch's perceptual hashes are not sent to the node."""
 
     async def search_visually(self) -> VisualSearch:
         return VisualSearch()
@@ -139,7 +139,7 @@ class _WatermarkRegistry(RemoteRegistry):
 def _read_manifests(
     data: bytes, trust: TrustLists, expected: Collection[str] | None
 ) -> tuple[LookedAt, Collection[str]]:
-    """Return what the manifests of a file show, and their labels. `expected` are the labels in its original."""
+    """Check a file's manifests, and return the findings and their labels. `expected` are the labels in its original."""
     from ....media.errors import MarkError
     from ....media.marks.facts.unchecked import read_signer_chain
     from ....media.marks.reading import read_marks
@@ -167,7 +167,7 @@ def _read_manifests(
 def _read_pixels(
     data: bytes, record: Record, header: BatchHeader, trustmarks: TrustMarkReader
 ) -> tuple[bool, bytes]:
-    """Return whether an image's watermark names its record, and a JPEG copy without metadata."""
+    """Return whether the image's watermark refers to its record, and a JPEG copy without metadata."""
     from PIL import Image
 
     from ....media.pixels.image import decode_image
@@ -203,10 +203,10 @@ def _originals(folder: Path, names: Sequence[str]) -> dict[str, frozenset[str]]:
 
 
 def _files(folder: Path, records: Sequence[Record], *, is_public: bool) -> dict[bytes, tuple[str, bytes]]:
-    """Return name and bytes of these images in a folder or archive, by pixel hash.
+    """Find the records' images in a folder or archive, and map each pixel hash to the file's name and bytes.
 
-    For an encrypted batch the chain has the hashes of the encrypted files, so the pixels decide. Of several files with
-    the same pixels, the registered one or else one with a manifest is taken.
+    For an encrypted batch the chain has the hashes of the encrypted files, so images are matched by their
+    pixels. Among files with the same pixels, the registered one is preferred, then one with a manifest.
     """
     from ....consensus.base.hashing import sha256
     from ....media.marks.manifest_store import find_store

@@ -1,7 +1,7 @@
-"""The Code of Practice, measure by measure, for one batch.
+"""Evaluates each measure of the EU's Code of Practice for one batch.
 
-Decides what counts as done, and names the command that shows it. docs/compliance.md says what each measure leaves to the
-provider.
+Each result has a state, the evidence, and the command that shows it. docs/compliance.md says what each
+measure leaves to the provider.
 """
 
 from __future__ import annotations
@@ -21,52 +21,52 @@ DETECT: Final = "facechain detect IMAGE"
 
 
 class State(StrEnum):
-    """How far a measure is met."""
+    """The extent to which a batch meets a measure of the Code of Practice."""
 
     DONE = "done"
     IN_PART = "in part"
     NOT_DONE = "not done"
     UNKNOWN = "not looked at"
     YOURS = "yours"
-    """Nothing that facechain can do or see."""
+    """The provider must meet this measure itself; facechain cannot do or check it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Measure:
-    """One measure of the Code, for one batch."""
+    """The result for one measure of the Code of Practice, as a row of the compliance report."""
 
     number: str
     name: str
     state: State
     by: str
-    """The evidence, or what is missing."""
+    """A sentence that gives the evidence for the state, or says what is missing."""
     command: str = ""
-    """What shows it."""
+    """The command with which a user can check this measure."""
     is_optional: bool = False
     trial: str = ""
-    """Why the state is true of a trial only, and what to do; empty if it is true in production, too."""
+    """Why the measure is met only in a trial set-up, and what to do; empty if it is met in production too."""
 
     def as_json(self) -> dict[str, Any]:
-        """Return the same for programs."""
+        """Return the measure as a JSON object."""
         return asdict(self)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Batch:
-    """What the measures are judged by."""
+    """The facts about a batch from which its compliance report is computed."""
 
     story: Story
-    """Of one of its images, verified."""
+    """The verified provenance of the batch's first image."""
     against: str
     """Why the registration is not verified; empty if it is."""
     images: Sequence[LookedAt]
     api: str
     is_published: bool = True
-    """Whether nodes may serve its files."""
+    """Whether nodes may serve the batch's files."""
 
 
 def judge_measures(batch: Batch) -> Iterator[Measure]:
-    """Yield every measure for providers, in the order of the Code."""
+    """Yield the result of every measure for providers, in the order of the Code of Practice."""
     yield from _marking(batch)
     yield from _detection(batch)
     yield from _quality(batch)

@@ -1,4 +1,4 @@
-"""The compliance report of a batch: verify its registration, examine a sample of its images, judge each measure."""
+"""Builds a batch's compliance report: verifies its registration, samples its images and evaluates each measure."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compliance:
-    """Every measure for providers, in the order of the Code."""
+    """A batch's compliance report, with a result for each provider measure of the EU's Code of Practice."""
 
     batch: bytes
     measures: tuple[Measure, ...]
@@ -44,7 +44,7 @@ class Compliance:
 
     @property
     def verdict(self) -> str:
-        """The overall result, for people."""
+        """The overall result as a sentence for users."""
         missing = [row.number for row in self.missing if row.state is not State.UNKNOWN]
         unknown = [row.number for row in self.missing if row.state is State.UNKNOWN]
         trial = [row.number for row in self.trial_only]
@@ -119,7 +119,7 @@ async def check_compliance(
 
 
 async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, BatchHeader]:
-    """Return a batch by its id; NotFoundError without one."""
+    """Fetch a batch's payload and header by its id. Raise NotFoundError if there is no such batch."""
     statement = Statement.decode(await client.statement_bytes(digest))
     payload = statement.decode_payload()
     if statement.id != digest or not isinstance(payload, ImageBatch) or statement.header.batch is None:
@@ -132,7 +132,7 @@ async def _open_batch(client: NodeApi, digest: bytes) -> tuple[ImageBatch, Batch
 async def _verify(
     client: NodeApi, digest: bytes, payload: ImageBatch, trusted: bytes | None, keeper: Keeper | None
 ) -> tuple[Story, str]:
-    """Return what verified evidence says of the batch, and why it is not verified, if it is not."""
+    """Audit the batch's first image. Return its provenance, and the objections to it as text ("" if verified)."""
     found = await audit_hash(client, payload.records[0].pixel_hash, trusted=trusted, keeper=keeper)
     for claim in found.claims:
         if claim.story is not None and claim.story.batch == digest and claim.judged is not None:

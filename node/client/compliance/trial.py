@@ -1,6 +1,6 @@
-"""What shows that a set-up is only a trial: a certificate of one's own making, or an address that the public cannot reach.
+"""Recognises a trial set-up by a self-made certificate, or by a node address that the public cannot reach.
 
-Both are judged by their text. No name is resolved and no server is asked.
+Both checks are offline: no name is resolved and no server is contacted.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 LOCAL_DOMAINS: Final = (".localhost", ".local", ".internal", ".home.arpa", ".lan", ".test", ".svc")
-"""Endings of names that are not in the public DNS."""
+"""Domain suffixes that are not in the public DNS."""
 
 REVOCATION_EXTENSIONS: Final = frozenset(
     {x509.AuthorityInformationAccess.oid, x509.CRLDistributionPoints.oid}
@@ -21,7 +21,7 @@ REVOCATION_EXTENSIONS: Final = frozenset(
 
 
 def is_self_made(certificate: x509.Certificate) -> bool:
-    """Tell whether a signer's certificate names no OCSP responder or revocation list, as those of public authorities do."""
+    """Return whether a certificate lacks both an OCSP responder and a revocation list, unlike publicly issued ones."""
     try:
         return REVOCATION_EXTENSIONS.isdisjoint(extension.oid for extension in certificate.extensions)
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
@@ -29,7 +29,7 @@ def is_self_made(certificate: x509.Certificate) -> bool:
 
 
 def is_local_address(url: str) -> bool:
-    """Tell whether a URL names this machine, a private network, or a host without a public domain."""
+    """Return whether a URL names this machine, a private network, or a host without a public domain."""
     host = (urlsplit(url).hostname or "").rstrip(".")
     with suppress(ValueError):
         address = ip_address(host)

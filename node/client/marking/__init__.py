@@ -1,4 +1,5 @@
 """Marks and registers each image of a generator with one call (docs/service.md).
 
-`queue` keeps the registrations on disk, `courier` gathers them into batches of the outbox and delivers those.
+`queue` stores pending registrations on disk, and `courier` groups them into batches and delivers those to a
+node.
 """

@@ -1,7 +1,7 @@
-"""Marks images and registers them in the background, for asynchronous programs.
+"""`AsyncMarkingClient`, which marks images and registers them in the background, for asyncio programs.
 
-Owns the order that makes the promise true: a number is taken, the file is made, its record is synced, and only then the
-file is returned. No node is asked on that way.
+Every returned file is eventually registered, because `mark` reserves a watermark number, marks the file and
+syncs its record to disk before it returns. None of these steps needs a node.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _log: Final = logging.getLogger("facechain.marking")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Parts:
-    """What an open client holds."""
+    """The resources of an open `AsyncMarkingClient`."""
 
     marker: Marker
     queue: ImageQueue
@@ -75,9 +75,10 @@ def _named_data_dir(data_dir: Path | str | None) -> DataDir:
 
 
 class AsyncMarkingClient:
-    """Marks and registers images under one key; an asynchronous context manager that any number of tasks may share.
+    """Marks and registers images under one key. Use it with `async with`; any number of tasks may share it.
 
-    Several clients and processes may use one data directory. Whichever of them is open delivers the images of all.
+    Several clients and processes may use one data directory. Any open client delivers the images of all those
+    with the same key.
     """
 
     def __init__(
@@ -97,23 +98,27 @@ class AsyncMarkingClient:
         backlog_bytes_max: int = BACKLOG_BYTES_MAX,
         confirmations: int = MARGIN_BLOCKS,
     ) -> None:
-        """Name a node, a signer and a data directory. Nothing is opened yet.
+        """Configure the client. Nothing is opened until it is entered.
 
         Args:
-            address: of the node's HTTP API; else FACECHAIN_API, else port 7441 of this machine.
-            key: registers the images, and needs the role submitter or producer. See `read_key`.
-            certificate: file of the certificates that sign the C2PA manifests, in PEM, the signer's first.
-            certificate_key: file of that signer's private key; None where `sign_command` signs.
+            address: the URL of the node's HTTP API. Default: FACECHAIN_API, else port 7441 of this machine.
+            key: the key that registers the images, which needs the role submitter or producer. See
+                `read_key`.
+            certificate: a PEM file with the certificate chain that signs the C2PA manifests, the signer's
+                first.
+            certificate_key: the file with that signer's private key; None if `sign_command` signs.
             sign_command: a program and its arguments. It reads bytes and writes their signature.
-            time_stamp_url: RFC 3161 authority that is asked for each image.
-            data_dir: where registrations wait, on a local disk that outlasts the process; else FACECHAIN_DATA_DIR.
-            token: the node's; else FACECHAIN_API_TOKEN, else that of the data directory.
-            network: its genesis file or its id in hex; else that of the data directory, else the node's.
-            keep_references: send the node a small copy of each unpublished image, with which it confirms matches. It
-                never shows the copy, but its operator can read it.
-            backlog_max: images in the outbox at which `mark` raises `BacklogFullError`.
-            backlog_bytes_max: the same for the published files and references that wait for their upload.
-            confirmations: blocks that must confirm an image before it leaves the outbox.
+            time_stamp_url: an RFC 3161 authority that time-stamps each image.
+            data_dir: where pending registrations are stored, on a persistent local disk. Default:
+                FACECHAIN_DATA_DIR.
+            token: the node's API token. Default: FACECHAIN_API_TOKEN, else the data directory's.
+            network: the network's genesis file or its id in hex. Default: the data directory's, else the
+                node's.
+            keep_references: send the node a small copy of each unpublished image, with which it confirms
+                matches. The node never serves the copy, but its operator can read it.
+            backlog_max: the number of pending images at which `mark` raises `BacklogFullError`.
+            backlog_bytes_max: the same limit for the total size of the files that await upload.
+            confirmations: the number of confirmations after which an image leaves the outbox.
 
         Raises:
             UsageError: there is no data directory or no way to sign, or a limit is below 1.
@@ -170,7 +175,7 @@ class AsyncMarkingClient:
         await self._stack.aclose()
 
     async def _finish(self, parts: _Parts, delivering: asyncio.Task[None]) -> None:
-        """Let running calls end, then hand the node what waits: this may be the last client for a while."""
+        """Wait for running `mark` calls, then try for a few seconds to deliver the queued images."""
         delivering.cancel()
         await asyncio.wait([delivering, *self._marking])
         try:
@@ -202,22 +207,25 @@ class AsyncMarkingClient:
         watermark: bool = True,
         options: MarkOptions | None = None,
     ) -> MarkedImage:
-        """Return an image as a file with a watermark and a signed manifest. Its registration is on disk by then.
+        """Add a watermark and a signed manifest to an image. Return the file once its registration is queued on disk.
 
         Args:
-            image: a PIL image; an array of shape (height, width, channels), uint8 or floats from 0 to 1; or the bytes of
-                a file, which keeps its format, quality and metadata.
-            model: the generator's name, or a `Model` with its version and the hash of its weights. They become public.
+            image: a PIL image; an array of shape (height, width, channels), uint8 or floats from 0 to 1; or
+                the bytes of a file, which keeps its format, quality and metadata.
+            model: the generator's name, or a `Model` with its version and the hash of its weights. They
+                become public.
             format: `png` (the default), `jpeg` or `webp`; not for bytes.
             quality: 1 to 100; by default 75 for JPEG and 80 for WebP.
             publish: upload the file, so that every node serves it.
-            perceptual_hash: False keeps it off the chain; an edited copy is then found only by its watermark.
-            watermark: False for images that cannot take one: those below 256 pixels a side, or with one already.
+            perceptual_hash: False keeps that hash off the chain; an edited copy is then found only by its
+                watermark.
+            watermark: False for images that cannot take one: those below 256 pixels a side, or with one
+                already.
             options: declares a composite, or removes prompts from the metadata of a file.
 
         Raises:
             UsageError: the image cannot be marked, or an argument is wrong.
-            BacklogFullError: too many images wait for the node.
+            BacklogFullError: too many images are waiting for the node.
             RefusedError: the manifest could not be signed.
             OSError: the registration could not be written.
         """
@@ -280,12 +288,13 @@ class AsyncMarkingClient:
     async def receipt(
         self, image: MarkedImage | str, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
     ) -> ImageReceipt:
-        """Return the receipt of a marked image or of its handle; with `wait`, once so many blocks confirm it.
+        """Return the registration status of a marked image or its handle, after waiting for `wait` confirmations.
 
         Raises:
             NotFoundError: this key has not marked that file.
-            UnreachableError: only the node knows, and it does not answer. With `wait`, it is asked again.
-            CheckFailedError: time is up.
+            UnreachableError: the node is needed for the answer and does not respond. With `wait`, it is
+                retried.
+            CheckFailedError: the timeout expired.
         """
         digest = read_digest(image) if isinstance(image, str) else image.file_hash
         if not wait:
@@ -329,12 +338,13 @@ class AsyncMarkingClient:
     async def flush(self, *, wait: int = 0, timeout_seconds: float = WAIT_SECONDS) -> None:
         """Send all images that were marked so far, and return once the node has them or `wait` blocks confirm them.
 
-        This ends their batches early, so do not call it after each image.
+        This closes their batches early, so do not call it after each image.
 
         Raises:
             UsageError: `wait` is more than the client's `confirmations`.
-            RefusedError: the node refuses the key or the token, or the daily quota is used up. The images stay on disk.
-            CheckFailedError: time is up.
+            RefusedError: the node refuses the key or the token, or the daily quota is used up. The images
+                stay on disk.
+            CheckFailedError: the timeout expired.
         """
         parts = self._open
         if wait > self._confirmations:
@@ -354,7 +364,7 @@ class AsyncMarkingClient:
     async def _until(
         self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
     ) -> _Found:
-        """Ask until there is an answer; a node that is away is waited for."""
+        """Poll `ask` until it returns a value, ignoring connection errors. Raise CheckFailedError after `seconds`."""
         problem = None
         try:
             async with asyncio.timeout(seconds):
@@ -380,7 +390,7 @@ class AsyncMarkingClient:
 def _prepare(
     marker: Marker, image: Markable, form: str | None, quality: int | None
 ) -> tuple[tuple[int, int], Callable[[bytes | None, bytes], MarkedFile]]:
-    """Check an image; return its size, and the function that marks it with a watermark and its seed."""
+    """Validate an image. Return its size, and a function that marks it, given a watermark code and a seed."""
     from ....media.marks.new_file import Encoding, plain_image
     from ....media.pixels.frames import decoding, open_checked
     from ....media.pixels.limits import check_container
@@ -401,7 +411,7 @@ def _prepare(
 
 @contextmanager
 def _client_errors() -> Iterator[None]:
-    """Tell a caller's mistake from a failure of the signer."""
+    """Convert marking errors: a failure of the signer to RefusedError, and invalid input to UsageError."""
     from ....media.pixels.image import ImageRejected
 
     try:

@@ -1,7 +1,8 @@
-"""Takes the images of a queue to a node: one batch for each kind and block interval, through the outbox and its delivery.
+"""Delivers queued marked images to a node, as one batch for each `Kind` of image in each block interval.
 
-Owns when a batch is made and when it is forgotten. Every step can be repeated: the queue fixes a batch's images before
-anything is signed, the same images give the same group in the outbox, and a delivery never sends what a node has.
+Every step is idempotent: the queue fixes a batch's images before anything is signed, the same images map to
+the same outbox group, and a statement that the node already has is not sent again. A batch is deleted once it
+has enough confirmations.
 """
 
 from __future__ import annotations
@@ -28,19 +29,19 @@ if TYPE_CHECKING:
     from .queue import Batch, ImageQueue, Kind
 
 TICK_SECONDS: Final = 0.25
-"""How often the queue is looked at, and a lock that another process holds is tried again."""
+"""The polling interval for the queue, and for a delivery lock that another process holds."""
 FIRST_RETRY_SECONDS: Final = 5.0
-"""Between attempts while the block interval is not known yet."""
+"""The delay between delivery attempts until the network's block interval is known."""
 REPORT_SECONDS: Final = 600.0
-"""A problem that lasts is logged this often."""
+"""The interval at which a persistent delivery failure is logged."""
 REFERENCES_BYTES: Final = 4 * 2**20
-"""Of the references in one upload. Published files go one at a time, so that a refused one stops no other."""
+"""Total size of the thumbnails sent in one request. Published files go one by one, so a refusal affects no other."""
 
 _log: Final = logging.getLogger("facechain.marking")
 
 
 class Courier:
-    """Delivers one queue. Of all that share it, one works at a time, so that a key signs in order."""
+    """Delivers one key's queue of marked images. A file lock serialises couriers, so that the key signs in order."""
 
     def __init__(self, queue: ImageQueue, api: NodeApi, author: Author, *, confirmations: int) -> None:
         """`confirmations`: how many blocks must confirm a batch before it leaves the outbox."""
@@ -55,10 +56,10 @@ class Courier:
         self._interval_ms: int | None = None
         self._reported_at: float | None = None
         self.problem: Exception | None = None
-        """Why the last round failed."""
+        """The error of the last delivery attempt; None if it succeeded."""
 
     async def run(self) -> NoReturn:
-        """Make a round in each block interval while images wait, and when the next batch is due."""
+        """Deliver forever: once in each block interval while images are queued, and whenever a new batch is due."""
         clock = asyncio.get_running_loop().time
         next_round = 0.0
         while True:
@@ -71,7 +72,7 @@ class Courier:
                     continue
                 await self.deliver()
                 self._reported_at = None
-            except Exception as error:  # noqa: BLE001 - whatever it was, the images must be tried again
+            except Exception as error:  # noqa: BLE001 - delivery must be retried after any error
                 self.problem = error
                 if self._reported_at is None or clock() > self._reported_at + REPORT_SECONDS:
                     self._reported_at = clock()
@@ -91,12 +92,14 @@ class Courier:
         )
 
     async def deliver(self, *, up_to: int = 0) -> int | None:
-        """Make one round; return the fewest confirmations of the images with an id of at most `up_to`.
+        """Run one delivery pass, and return the lowest confirmation count of the images with ids up to `up_to`.
 
-        Those images do not wait for the end of their interval. None means that one of them is not at the node yet.
+        Those images are batched at once, without waiting for the block interval. Return None if one of them
+        has not reached the node yet.
 
         Raises:
-            ClientError: the node is unreachable, or has refused a batch. Batches of other kinds were still delivered.
+            ClientError: the node is unreachable, or has refused a batch. Batches of other kinds were still
+                delivered.
         """
         with ExitStack() as stack:
             while True:
@@ -137,7 +140,7 @@ class Courier:
         return None if oldest is not None and oldest[0] <= up_to else least
 
     async def _deliver(self, batch: Batch) -> int:
-        """See that the node has a batch, again if it has lost it; return its confirmations."""
+        """Send a batch unless the node already has it, and return its number of confirmations."""
         confirmations = await self._confirmations_of(batch)
         if confirmations is None:
             receipt = await self._submitter.deliver(await in_thread(self._keep, batch), wait=0)
@@ -147,9 +150,9 @@ class Courier:
         return confirmations
 
     async def _complete(self, delivered: dict[Batch, int]) -> None:
-        """Upload the files of batches, and forget those with enough confirmations.
+        """Upload the batches' files, and delete the batches that have enough confirmations from the queue.
 
-        While the node's storage is unavailable, only the batches with published files stay.
+        While the node's image store is unavailable, batches with published files are kept for a retry.
         """
         busy = None
         for batch, confirmations in delivered.items():
@@ -182,7 +185,7 @@ class Courier:
         return min((status.confirmations for status in found), default=None)
 
     def _keep(self, batch: Batch) -> Group:
-        """Return the group of a batch in the outbox, which is written the first time."""
+        """Return the outbox group for a queued batch, writing it if it does not exist yet."""
         from ....consensus.records import Records
         from ....consensus.statement import seed_commitment
 
@@ -215,11 +218,11 @@ class Courier:
         return self._outbox.keep(draft, records, tuple(look for _, look in images))
 
     def _forget(self, batch: Batch) -> None:
-        self._keep(batch).drop()  # first, or a crash would leave a group that nothing names
+        self._keep(batch).drop()  # first, or a crash would leave an orphaned group
         self._queue.remove(batch)
 
     async def _upload(self, batch: Batch) -> ClientError | None:
-        """Send the published files or the references of a batch. Return a refusal: it must not hold up registrations."""
+        """Upload a batch's published files or thumbnails. Return a refusal, so that it blocks no registration."""
         refusal, after = None, 0
         is_published = batch.kind.publication is Publication.PUBLISHED
         size_bytes = 1 if is_published else REFERENCES_BYTES
@@ -238,5 +241,5 @@ class Courier:
 
 
 def now_ms() -> int:
-    """Return the Unix time, which processes share."""
+    """Return Unix time in milliseconds, which is comparable across processes."""
     return time.time_ns() // 1_000_000

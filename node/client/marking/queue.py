@@ -1,13 +1,14 @@
-"""The part of the outbox in which single images wait for their batch, and the counter of their watermarks.
+"""The durable queue in which marked images wait for registration, and the allocator of their watermark numbers.
 
-Owns one SQLite database for each key. Every change is one synced transaction, so any number of threads and processes may
-share it, and a crash loses nothing that was returned. An image stays here until its batch is deep in the chain.
+Each key has one SQLite database. Every change is one synced transaction, so threads and processes may share
+it, and a crash loses no image that `mark` returned. An image stays until its batch has enough confirmations.
 
     outbox/marking/KEY/queue.sqlite     this database
-    outbox/marking/KEY/groups, stages   the batches that are on their way, as `submit` keeps them
+    outbox/marking/KEY/groups, stages   the batches being delivered, in the format of `Outbox`
 
-A node looks for a watermark in the batches whose range of numbers includes it, and opens only a few of them. Images of one
-kind therefore take their numbers from a run of their own, and no batch spans two runs.
+To resolve a watermark, a node opens only a few of the batches whose number range includes it. So that ranges
+rarely overlap, each `Kind` of image takes its numbers from a reserved range (a "run"), and no batch spans two
+runs.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 DATABASE: Final = "queue.sqlite"
 VERSION: Final = 1
 RUN_NUMBERS: Final = 8_192
-"""Watermark numbers in a run. So many records fit into one statement of 1 MiB."""
+"""The size of a reserved range of watermark numbers. That many records fit into one statement of 1 MiB."""
 BUSY_SECONDS: Final = 60.0
 
 _SETTINGS: Final = """
@@ -69,22 +70,21 @@ class BacklogFullError(RefusedError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """What the images of a batch share."""
+    """The properties that all images of one batch must share: model, publication and size."""
 
     model: Model
     publication: Publication
     size: tuple[int, int]
-    """As the image was handed in; a JPEG is registered as it is displayed."""
+    """The width and height of the input. A rotated JPEG is registered with its displayed size instead."""
 
     def encode(self) -> str:
-        """Return the form in the database."""
+        """Return the JSON string that is stored in the database's `kind` columns."""
         model = self.model
         weights = None if model.weights is None else model.weights.hex()
         return json.dumps([model.name, model.version, weights, self.publication, *self.size])
 
     @classmethod
     def decode(cls, text: str) -> Self:
-        """Read what `encode` wrote."""
         name, version, weights, publication, width, height = json.loads(text)
         model = Model(name=name, version=version, weights=weights and bytes.fromhex(weights))
         return cls(model=model, publication=Publication(publication), size=(width, height))
@@ -92,7 +92,7 @@ class Kind:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One image."""
+    """A marked image to be queued for registration. `look` is its perceptual hash."""
 
     kind: Kind
     seed: bytes
@@ -100,36 +100,36 @@ class Entry:
     look: bytes
     size: tuple[int, int]
     file: bytes | None = None
-    """To upload once a node has the batch: a published file, or the reference of another."""
+    """The bytes to upload once a node has the batch: the published file, or the thumbnail of an unpublished one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Batch:
-    """Images that are registered together. They do not change once it exists."""
+    """Queued images that are registered together. No images are added once the batch exists."""
 
     id: int
     kind: Kind
     seed: bytes
     size: tuple[int, int]
     statements: tuple[bytes, ...]
-    """Ids of its parts; none until a node has acknowledged them all."""
+    """The statement ids of the batch's parts; empty until a node has acknowledged them all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """How much may wait."""
+    """The backlog limits: how many images, and how many bytes of files, may be queued."""
 
     images: int
     file_bytes: int
 
 
 def queue_folder(data_dir: Path, author: bytes) -> Path:
-    """Return the folder of a key in a data directory."""
+    """Return the folder of a key's marking queue in a data directory."""
     return data_dir / FOLDER / "marking" / author.hex()
 
 
 def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
-    """Return the public keys whose images wait in a data directory."""
+    """Return the public keys that have queued marked images in a data directory."""
     found = []
     for path in sorted(queue_folder(data_dir, b"").glob(f"*/{DATABASE}")):
         with closing(ImageQueue.open(path.parent)) as queue:
@@ -139,7 +139,7 @@ def keys_with_backlog(data_dir: Path) -> tuple[bytes, ...]:
 
 
 class ImageQueue:
-    """The images of one key. Every method blocks."""
+    """One key's SQLite queue of marked images that await registration. All methods block."""
 
     def __init__(self, folder: Path, connection: sqlite3.Connection) -> None:
         self.folder = folder
@@ -176,7 +176,7 @@ class ImageQueue:
             yield connection
 
     def take_number(self, kind: Kind, limits: Limits) -> tuple[bytes, int]:
-        """Return a seed, and a number that it never had before; BacklogFullError if the image could not be added."""
+        """Reserve and return a seed and an unused watermark number. Raise BacklogFullError if the queue is full."""
         name = kind.encode()
         with self._transaction() as db:
             self._check_room(db, limits)
@@ -186,7 +186,7 @@ class ImageQueue:
         return seed, number
 
     def add(self, entry: Entry, limits: Limits, *, now_ms: int) -> None:
-        """Write an image durably; BacklogFullError if there is no room."""
+        """Add an image to the queue durably. Raise BacklogFullError if the queue is full."""
         record = entry.record
         row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
         with self._transaction() as db:
@@ -214,7 +214,7 @@ class ImageQueue:
         )
 
     def count(self) -> int:
-        """Return how many images are here."""
+        """Return the number of queued images."""
         with self._transaction(writes=False) as db:
             images: int = db.execute("SELECT images FROM counter").fetchone()[0]
         return images
@@ -225,10 +225,11 @@ class ImageQueue:
             return db.execute("SELECT max(id) FROM images").fetchone()[0] or 0
 
     def gather(self, *, age_ms: int, now_ms: int, up_to: int = 0) -> tuple[Batch, ...]:
-        """Make a batch of each kind whose first image is `age_ms` old or has an id of at most `up_to`; return all batches.
+        """Group the queued images that are due into batches, and return all batches, oldest first.
 
-        A kind waits while no node has acknowledged its previous batch, so that an outage leaves few and large ones.
-        A batch's id is that of its first image, and the oldest one comes first.
+        A group is due if its first image is `age_ms` old or has an id of at most `up_to`. No new batch of a
+        kind is made until a node has acknowledged the previous one, so that an outage leaves a few large
+        batches. A batch's id is that of its first image.
         """
         with self._transaction() as db:
             due = db.execute(
@@ -258,7 +259,7 @@ class ImageQueue:
         )
 
     def oldest_ungathered(self) -> tuple[int, int] | None:
-        """Return the id and the time of the first image without a batch."""
+        """Return the id and time of the oldest image that is not in a batch yet; None if there is none."""
         with self._transaction(writes=False) as db:
             row: tuple[int, int] | None = db.execute(
                 "SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1"
@@ -280,7 +281,7 @@ class ImageQueue:
         ]
 
     def keep_places(self, batch: Batch, places: Sequence[tuple[bytes | None, int]]) -> None:
-        """Note the statement and the record number of each image of a batch, in order."""
+        """Store the statement id and record number under which each image of a batch was registered, in order."""
         with self._transaction() as db:
             rows = db.execute(
                 "SELECT id, statement, record FROM images WHERE batch = ? ORDER BY id", (batch.id,)
@@ -291,7 +292,7 @@ class ImageQueue:
             )
 
     def find(self, file_hash: bytes) -> tuple[bytes | None, int | None] | None:
-        """Return the statement and record number of an image, both None until a node has it; None if it is not here."""
+        """Return a queued image's statement id and record number, both None until delivered; None if it is not queued."""
         with self._transaction(writes=False) as db:
             row: tuple[bytes | None, int | None] | None = db.execute(
                 "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1", (file_hash,)
@@ -299,7 +300,7 @@ class ImageQueue:
         return row
 
     def files_of(self, batch: Batch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
-        """Return image id, file hash and content of the files to upload after an id, about `size_bytes` of them."""
+        """Return about `size_bytes` of a batch's pending uploads after id `after`, as (id, file hash, content)."""
         found = []
         with self._transaction(writes=False) as db:
             query = (
@@ -313,12 +314,12 @@ class ImageQueue:
         return found
 
     def remove_files(self, images: Iterable[int]) -> None:
-        """Forget the files of these images."""
+        """Delete the pending uploads of the images with these ids."""
         with self._transaction() as db:
             _remove_files(db, images)
 
     def remove(self, batch: Batch) -> None:
-        """Forget a batch with its images."""
+        """Delete a batch and its images from the queue."""
         with self._transaction() as db:
             images = [row[0] for row in db.execute("SELECT id FROM images WHERE batch = ?", (batch.id,))]
             _remove_files(db, images)
@@ -336,7 +337,8 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
         raise CheckFailedError(
             str(database), expected=f"format {VERSION}", got=version, advice="upgrade facechain"
         )
-    # A copy, such as a restored backup, would repeat the numbers that the original gave out since. It gets a new seed.
+    # A copy of the database, such as a restored backup, gets a new seed. Otherwise it would repeat the
+    # numbers that the original has issued since.
     inode = str(database.stat().st_ino)
     with connection:
         connection.execute("BEGIN IMMEDIATE")
@@ -347,7 +349,7 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
 
 
 def _start_run(db: sqlite3.Connection) -> tuple[bytes, int]:
-    """Return the seed and the first number of a new run. A new seed is drawn only when the numbers are used up."""
+    """Reserve a new range of watermark numbers; return its seed and first number. An exhausted seed is replaced."""
     seed, first = db.execute("SELECT seed, free FROM counter").fetchone()
     if seed is None or first not in NUMBERS:
         seed, first = secrets.token_bytes(32), 0
@@ -370,7 +372,7 @@ def _count(db: sqlite3.Connection, *, images: int = 0, file_bytes: int = 0) -> N
 
 @contextmanager
 def _as_os_error(database: Path) -> Iterator[None]:
-    """Report a full disk or a damaged database as other failures of the disk are."""
+    """Convert SQLite errors, such as a full disk or a damaged database, to OSError."""
     try:
         yield
     except sqlite3.Error as error:

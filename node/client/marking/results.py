@@ -1,4 +1,4 @@
-"""What marking returns: the file at once, and later the receipt of its registration."""
+"""The result types of `MarkingClient`: the marked file, and the receipt of its later registration."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 PENDING: Final = "pending"
-"""The level of an image that is on our disk and not at a node."""
+"""The receipt level of an image that is queued locally and has not reached a node."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkedImage:
-    """A marked file whose registration is on disk."""
+    """A marked image file, whose registration is queued on disk and is delivered in the background."""
 
     data: bytes = field(repr=False)
     """The file. Hand it on unchanged: encoding it again removes the manifest."""
@@ -19,32 +19,32 @@ class MarkedImage:
     pixel_hash: bytes
     file_hash: bytes
     watermark: bytes | None
-    """The 8 bytes in its pixels; None if no watermark was asked for."""
+    """The 8-byte watermark code in the pixels; None if no watermark was requested."""
     notes: tuple[str, ...] = ()
-    """A sentence for each thing that could not be kept."""
+    """Sentences that say what marking could not preserve of the input."""
 
     @property
     def handle(self) -> str:
-        """What `receipt` takes, in any process and at any later time: the SHA-256 of the file in hex."""
+        """The file's SHA-256 in hex, which can be passed to `receipt` later, also in another process."""
         return self.file_hash.hex()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageReceipt:
-    """How far the registration of one image has come, as the node reports it. An audit verifies it."""
+    """The registration status of one marked image, as the node reports it. Use an audit to verify it."""
 
     handle: str
     level: str = PENDING
-    """`pending`, then `queued`, `relayed`, `sealed` and `confirmed`."""
+    """The progress, in order: `pending`, `queued`, `relayed`, `sealed` (in a block) or `confirmed`."""
     batch: bytes | None = None
-    """Id of the statement that registers it."""
+    """The id of the batch statement that registers the image."""
     record: int | None = None
-    """Its position in that batch."""
+    """The image's position in its batch."""
     height: int | None = None
     confirmations: int = 0
 
     def to_json(self) -> dict[str, Any]:
-        """Return the receipt with its batch in hex."""
+        """Return the receipt as a JSON object."""
         return {
             "handle": self.handle,
             "level": self.level,

@@ -1,7 +1,4 @@
-"""Marks images and registers them in the background, for programs that wait for each call.
-
-Owns nothing but the waiting: the work is that of `asynchronous`.
-"""
+"""`MarkingClient`, the blocking version of `AsyncMarkingClient`, which it runs in a background thread."""
 
 from __future__ import annotations
 
@@ -24,9 +21,10 @@ _Found = TypeVar("_Found")
 
 
 class MarkingClient:
-    """Marks and registers images under one key; a context manager, or opened and closed by hand.
+    """Marks and registers images under one key. Use it with `with`, or call `open` and `close`.
 
-    Any number of threads may share it. Each process opens its own, after a fork; they may share the data directory.
+    Any number of threads may share it. Each process must open its own after forking; they may share the data
+    directory.
     """
 
     def __init__(
@@ -46,7 +44,7 @@ class MarkingClient:
         backlog_bytes_max: int = BACKLOG_BYTES_MAX,
         confirmations: int = MARGIN_BLOCKS,
     ) -> None:
-        """Name a node, a signer and a data directory; see `AsyncMarkingClient`."""
+        """Configure the client; see `AsyncMarkingClient` for the arguments."""
         self._client = AsyncMarkingClient(
             address,
             key=key,
@@ -73,7 +71,7 @@ class MarkingClient:
         return self
 
     def close(self) -> None:
-        """Try for a few seconds to hand the node what waits, and stop. The rest stays on disk for the next client."""
+        """Try for a few seconds to deliver the queued images, then stop. The rest stay on disk for the next client."""
         with self._lock:
             thread, self._thread = self._thread, None
             if thread is not None:
@@ -106,7 +104,7 @@ class MarkingClient:
         watermark: bool = True,
         options: MarkOptions | None = None,
     ) -> MarkedImage:
-        """Return an image as a marked file whose registration is on disk; see `AsyncMarkingClient.mark`."""
+        """Mark an image, and queue its registration on disk; see `AsyncMarkingClient.mark`."""
         return self._run(
             self._client.mark(
                 image,

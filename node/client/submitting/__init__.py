@@ -1,1 +1,1 @@
-"""From a batch to statements on the chain: the outbox, delivery and the upload of images."""
+"""Signs and submits statements: batches through the outbox, with their image uploads, withdrawals and erasures."""

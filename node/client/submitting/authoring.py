@@ -1,7 +1,7 @@
-"""From a payload to a statement that a node has accepted: network, sequence number, signature.
+"""Signs a single statement with the author's next sequence number, and submits it to a node.
 
-Owns the order of these steps and the check that the node is of the network that the data directory knows: a
-signature is for one network, and the node is not asked which.
+A signature is valid on one network only, so the node's network is first checked against the data directory's
+genesis.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Author:
-    """Who signs, and for which network."""
+    """A signing key, together with the network that it may sign for."""
 
     key: LedgerKey
     network_id: bytes | None
-    """None when the data directory holds no genesis: then the node's word counts."""
+    """The expected network. If it is None, as without a genesis file, the node's network is accepted."""
 
     async def greet(self, client: NodeApi) -> NodeStatus:
-        """Return the node's status; RefusedError when it is of another network than the data directory."""
+        """Fetch the node's status. Raise RefusedError if the node is not on the expected network."""
         status = await client.status()
         if self.network_id is not None and status.network_id != self.network_id:
             raise RefusedError(

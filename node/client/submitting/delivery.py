@@ -1,9 +1,9 @@
-"""From the outbox to a node: stages first, then parts, each signed, kept, offered and followed.
+"""Delivers a batch from the outbox to a node: first its stages, then its parts, then its image files.
 
-Owns the order of these steps and what happens when a node refuses, forgets or is busy. A statement is written to
-the outbox before it is offered. What the node knows already is not said again: neither a statement that was
-offered before, nor a stage or a part that the same author has on the chain. Sequence numbers are the node's to
-tell, so a statement whose number was used up meanwhile is signed anew, with everything that builds on it.
+Each statement is signed, written to the outbox, sent, and polled until it has enough confirmations. Nothing
+is sent twice: a statement that the node already has is reused, and so is an identical stage or part by the
+same author. If another statement takes a sequence number meanwhile, the affected statement is signed again,
+as are those that refer to it. Statements that the node loses are sent again.
 """
 
 from __future__ import annotations
@@ -37,22 +37,22 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
-"""Times that one statement is signed in a row because its sequence number was taken."""
+"""Most attempts to sign one statement when its sequence number keeps being taken."""
 
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
-"""Refusals that another sequence number mends."""
+"""The refusal codes after which signing again with a new sequence number helps."""
 
 KEPT: Final = "the batch is kept in the outbox; to send it, run `facechain submit --resume`"
 
 pause = asyncio.sleep
-"""How time passes between two questions to a node."""
+"""The sleep function used between polls, which tests replace."""
 
 Progress = Callable[[str, int, int], None]
-"""Called with (step, done, in all)."""
+"""A progress callback, called with the step's name, the count done and the total."""
 
 
 class Delivery:
-    """One group on its way through one node."""
+    """Sends one batch from the outbox to one node, and tracks its receipt."""
 
     def __init__(
         self,
@@ -66,9 +66,10 @@ class Delivery:
         with_objects: bool | None = None,
         on_progress: Progress = lambda *_: None,
     ) -> None:
-        """`folder`: the images, when they were read already; otherwise they are read again to be uploaded.
+        """Prepare the delivery of the outbox entry `group`.
 
-        `with_objects`: whether to upload them; None leaves it to what was asked for at first.
+        `folder` is the batch if it is already loaded; otherwise it is read again for the upload.
+        `with_objects` says whether to upload the images; None keeps the choice of the original submission.
         """
         self._with_objects = with_objects
         self._client = client
@@ -81,13 +82,14 @@ class Delivery:
         self._key: LedgerKey | None = None
         self._warnings: list[str] = []
         self.receipt: SubmissionReceipt | None = None
-        """What is known so far; there as soon as the node has named its network."""
+        """The progress so far; None until the node's genesis has been fetched."""
 
     async def run(self, *, wait: int) -> SubmissionReceipt:
-        """Say everything and return the receipt; with `wait`, once that many blocks confirm every part.
+        """Send all statements and files, wait for `wait` confirmations of every part, and return the receipt.
 
         Raises:
-            ClientError: the node cannot be reached, refuses, or time is up; `receipt` says what is missing.
+            ClientError: the node is unreachable or refuses, or the timeout expired; `receipt` says what is
+                missing.
         """
         self._deadline = asyncio.get_running_loop().time() + self._timeout_seconds
         await in_thread(self._prepare, await self._client.genesis())
@@ -106,7 +108,7 @@ class Delivery:
         return self._note()
 
     def _prepare(self, genesis: Genesis) -> None:
-        """Read the batch and divide it as the network's limits have it."""
+        """Load the batch from the outbox, and split it into parts within the network's limits."""
         self.draft = self._join(genesis)
         self.genesis = genesis
         before = self._group.receipt()
@@ -130,7 +132,7 @@ class Delivery:
         self._note()
 
     def _join(self, genesis: Genesis) -> Draft:
-        """Return the draft, bound to the node's network; RefusedError when it is bound to another."""
+        """Bind the draft to the node's network and return it. Raise RefusedError if it is bound to another network."""
         draft = self._group.draft()
         if draft.network is None:
             self._group.set_network(genesis.network_id)
@@ -161,7 +163,7 @@ class Delivery:
         return self.receipt
 
     async def _say_all(self) -> None:
-        """See that the node holds every stage and every part, in order."""
+        """Send every stage and then every part, skipping those that the node already has."""
         ids: dict[str, bytes] = {}
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
@@ -206,9 +208,10 @@ class Delivery:
         await self._say(item, part.payload, header, kept=kept, others=others)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Tell whether an earlier batch of the same records makes as much public as a part, and has its seed.
+        """Return whether an earlier batch with the same records can stand in for this part.
 
-        Without the seed, no watermark leads there.
+        It must publish at least as much and have the same seed, without which the watermarks would not lead
+        to it.
         """
         from ....consensus.statement import ABSENT
 
@@ -235,13 +238,14 @@ class Delivery:
         kept: Statement | None,
         others: Callable[[], Awaitable[Sequence[bytes]]],
     ) -> None:
-        """See that the node holds one statement: `kept`, one of `others`, or a new one."""
+        """Ensure that the node has a statement for `item`: the stored `kept`, one of `others`, or a newly signed one."""
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._said_before
             return None
         statement = kept
         for _ in range(SIGNINGS_MAX):
-            # Asked before each attempt: what took the sequence number may be an earlier statement of the same records.
+            # Check before each attempt, since an earlier statement with the same records may have taken the
+            # sequence number.
             for other in await others():
                 if await self._is_held(item, other):
                     item.reused = True
@@ -264,7 +268,7 @@ class Delivery:
         )
 
     async def _is_all_held(self) -> bool:
-        """Ask after every statement, and tell whether the node has them all."""
+        """Refresh the status of each statement, and return whether the node has them all."""
         for item in (*self._stage_items, *self._part_items):
             if item.id is None or not await self._is_held(item, item.id):
                 return False
@@ -307,7 +311,7 @@ class Delivery:
         return self._key
 
     async def _offer(self, statement: Statement) -> StatementStatus:
-        """Hand a statement in; wait as long as the node asks for when it is busy."""
+        """Submit a statement, retrying after the node's `Retry-After` until the deadline."""
         self._has_offered = True
         while True:
             try:
@@ -322,7 +326,7 @@ class Delivery:
         return self._deadline - asyncio.get_running_loop().time()
 
     async def _send_while(self, waiting: Coroutine[Any, Any, None]) -> None:
-        """Upload the images while the statements wait for their blocks; a wait that fails cuts no upload short."""
+        """Upload the images while awaiting `waiting`. If that raises a ClientError, finish the upload first."""
         sending = asyncio.create_task(self._send_objects())
         try:
             await waiting
@@ -346,8 +350,9 @@ class Delivery:
             records = self._group.records()
             self._objects = await send_references(self._client, draft, records, self._folder, self._author())
             return
-        # Viewers need the files: each submission sees to it that the node has them.
-        # A node that lacked a statement may lack the images too: it is another one, or has deleted them as stray.
+        # Skip a finished upload, with two exceptions. Encrypted files are always checked, because viewers
+        # need them. And a node that lacked a statement may lack the images too: it is another node, or has
+        # deleted them as stray.
         is_done = self._objects.get("sent") and not self._objects.get("skipped")
         if is_done and not draft.sealed and not self._has_offered:
             return
@@ -367,7 +372,7 @@ class Delivery:
         return content_key(self._author(), self.draft.manifest_hash)
 
     async def _wait(self, wait: int) -> None:
-        """Follow the parts until `wait` blocks confirm each; say again what the node has forgotten."""
+        """Poll until each part has `wait` confirmations, and send again any statement that the node has lost."""
         while any(item.confirmations < wait for item in self._part_items):
             done = min(item.confirmations for item in self._part_items)
             self._on_progress("wait", done, wait)
@@ -393,6 +398,6 @@ def _update(item: Item, status: StatementStatus) -> None:
 
 
 def kept_in_outbox(error: ClientError) -> ClientError:
-    """Say of an error that it lost nothing."""
+    """Extend an error's advice to say that the batch is still in the outbox and can be resumed."""
     error.advice = KEPT if error.advice is None else f"{error.advice}; {KEPT}"
     return error

@@ -1,6 +1,7 @@
-"""Asking all nodes to erase the files of an image or a batch.
+"""Asks all nodes to erase the files of an image or a batch.
 
-The chain accepts such a request from anyone, and nodes ignore one that does not count. So it is checked here first.
+The chain accepts an erasure request from anyone, but nodes ignore it unless its key is entitled to erase the
+files. That is checked here first, so that the user finds out.
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ WHO_MAY: Final = "only the key that registered a file first, or an administrator
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ErasureReceipt:
-    """What an erasure covers, and how far its statements have come."""
+    """The result of an erasure: the status of its statements, and the number of `files` that they cover."""
 
     statements: tuple[StatementStatus, ...]
-    """One for each batch, or for each file of an image."""
+    """The erasure statements: one for each batch, or for each file of an image."""
     files: int
     warnings: tuple[str, ...]
-    """About files that are not erased."""
+    """Warnings about files that will not be erased."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,7 +49,7 @@ class _Plan:
 async def erase(
     client: NodeApi, outbox: Outbox, author: Author, target: Target, *, wait: int, timeout_seconds: float
 ) -> ErasureReceipt:
-    """Erase the files of an image, a batch or a receipt's group; with `wait`, return once so many blocks confirm it.
+    """Erase the files of an image, a batch or a multi-part submission, and wait for `wait` confirmations.
 
     Raises:
         NotFoundError: the node knows no such image or batch.
@@ -80,7 +81,7 @@ async def erase(
 
 
 async def _plan_image(client: NodeApi, target: Target, claims: list[Claim], key: bytes | None) -> _Plan:
-    """Name the oldest claim of each file with these pixels. `key` is None for an administrator."""
+    """Plan an erasure request for each file with these pixels that `key` registered first; None may erase any."""
     requests, warnings = [], []
     for file_hash, pixel_hash in {claim.file_hash: claim.pixel_hash for claim in claims}.items():
         oldest = await oldest_claim(client, file_hash)
@@ -135,7 +136,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
 
 
 async def _belongs_to_another(client: NodeApi, file: FoundImage, author: bytes) -> bool:
-    """Tell whether another key registered a file first. The look-up alone may have matched somebody's pixel hash."""
+    """Return whether another key registered a file first. A bulk lookup alone may have matched a pixel hash instead."""
     if file.file_author in {None, author}:
         return False
     found = await client.file_registrations(file.hash)

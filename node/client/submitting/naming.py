@@ -1,6 +1,6 @@
-"""Names that administrators give to keys: whether one may be proposed or approved.
+"""Checks that a name proposed for a key cannot be confused with the name of another key.
 
-Owns the comparison with the names that others have. How a name is written into a proposal is for `consensus.audit.names`.
+`consensus.audit.names` defines how a name is written into a role proposal.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 
 async def named_note(client: NodeApi, name: str, note: str, *, role: str, subject: bytes) -> str:
-    """Return the note of a proposal to grant a role to a key, and to give it a name.
+    """Return the note for a proposal that grants a key a role, with the key's name added to it.
 
     Raises:
-        UsageError: the name is not allowed, or looks like that of another key; or the role is no new one.
+        UsageError: the name is invalid or resembles another key's, or the key already has the role.
     """
     from ....consensus.audit.names import NAMED_ROLES, with_name
     from ....consensus.base.errors import DecodeError
@@ -52,7 +52,7 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
 
 
 def _taken(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
-    """Return the name of another key that looks like this one; with proposals, also one that waits."""
+    """Return another key's name that could be confused with `name`, also among any `proposals`; or None."""
     from ....consensus.audit.names import alike
 
     known = [(entry.key, entry.name) for entry in roles.entries]

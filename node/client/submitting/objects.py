@@ -1,7 +1,7 @@
-"""The upload of a batch's files to a node: plain ones for its explorer, encrypted ones for the batch's viewers.
+"""Uploads a batch's image files ("objects") to a node: plain ones for its explorer, encrypted ones for viewers.
 
-Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not stop the
-others; a failure of the node does. Either is reported in the result and not raised.
+Only files that the node lacks are sent, so an upload can be repeated. A file that the node refuses does not
+stop the others; a failure of the node does. Either is reported in the result and not raised.
 """
 
 from __future__ import annotations
@@ -26,27 +26,27 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 UPLOADS_AT_ONCE: Final = 8
-"""Images on their way to a node that takes one at a time."""
+"""Concurrent requests to an older node that accepts only one image in each."""
 
 GROUPS_AT_ONCE: Final = 2
 GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 8 * 2**20
-"""Requests on their way to a node that takes many images in one, and what one of them holds."""
+"""Most bytes of image files in one bulk upload request."""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
-"""Every node accepts a file of this size."""
+"""Every node accepts files up to this size, so its limit is requested only for larger ones."""
 
 REFUSED_NAMED_MAX: Final = 3
-"""Refused files that the result names."""
+"""Most refused files that the upload's result lists by name."""
 
 WHOLE_UPLOAD_CODES: Final = frozenset(
     {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
 )
-"""Refusals that the remaining files would get, too."""
+"""The refusal codes that would apply to all remaining files, and therefore end the upload."""
 
 Progress = Callable[[str, int, int], None]
 _File: TypeAlias = tuple[bytes, bytes]
-"""Hash and bytes."""
+"""An image file as its file hash and its bytes."""
 
 
 async def send_objects(
@@ -58,10 +58,11 @@ async def send_objects(
     *,
     content_key: bytes | None = None,
 ) -> dict[str, Any]:
-    """Upload every file once; `content_key` is that of an encrypted batch.
+    """Upload the batch's files that the node lacks, encrypted if `content_key` is given, and return a summary.
 
-    Returns `sent`, the number of files that the node holds. If it lacks any, `failed` is their number and `skipped` the
-    reason. `not_shared` counts the files that were sent and are too large to pass between nodes.
+    In the summary, `sent` is the number of files that the node holds. If it lacks any, `failed` is their
+    number and `skipped` the reason. `not_shared` counts the sent files that are too large to pass between
+    nodes.
     """
     from ..batch.folder import read_batch, read_objects
 
@@ -90,7 +91,7 @@ async def send_objects(
         else:
             await upload.run(_groups(read(folder, wanted=missing)), GROUPS_AT_ONCE)
     except ClientError as error:
-        if error.message.startswith("objects-disabled") and content_key is None:  # nothing to try again
+        if error.message.startswith("objects-disabled") and content_key is None:  # retrying cannot help
             return {"sent": 0, "skipped": error.diagnostics()}
         upload.stop(error)
     await upload.recount(unique)
@@ -105,7 +106,7 @@ async def max_file_bytes(client: NodeApi) -> int:
 
 
 class _Upload:
-    """Sends groups of files, several at a time, and keeps count."""
+    """Uploads groups of image files concurrently, and counts those that were sent and refused."""
 
     def __init__(self, client: NodeApi, total: int, on_progress: Progress) -> None:
         self.names: dict[bytes, str] = {}
@@ -119,7 +120,7 @@ class _Upload:
         self._max_bytes: int | None = None
 
     async def run(self, groups: Iterator[list[_File]], at_once: int) -> None:
-        """Send everything; raises what reading the files raises."""
+        """Upload all groups, with `at_once` concurrent requests. Errors from reading the files propagate."""
         reading = asyncio.Lock()
         workers = [asyncio.create_task(self._work(groups, reading)) for _ in range(at_once)]
         try:
@@ -130,12 +131,12 @@ class _Upload:
             await asyncio.gather(*workers, return_exceptions=True)
 
     def count(self, files: int) -> None:
-        """Note that the node holds so many more."""
+        """Add `files` to the count of files that the node holds, and report the progress."""
         self._sent += files
         self._on_progress("images", self._sent, self._total)
 
     def stop(self, error: ClientError) -> None:
-        """Send nothing more."""
+        """Abort the upload, and keep the first error as the reason."""
         self._failure = self._failure or error.diagnostics()
 
     async def recount(self, hashes: list[bytes]) -> None:
@@ -146,7 +147,7 @@ class _Upload:
                     self._sent = self._total - len(missing)
 
     def result(self) -> dict[str, Any]:
-        """Return what `send_objects` does."""
+        """Return the summary of the upload, as described in `send_objects`."""
         result: dict[str, Any] = {"sent": self._sent}
         reasons = [self._failure] if self._failure else []
         reasons += self._refused[:REFUSED_NAMED_MAX]
@@ -168,7 +169,7 @@ class _Upload:
                 self.stop(error)
 
     async def _fits(self, digest: bytes, data: bytes) -> bool:
-        """Check the node's limit first: it may close the connection on a file that is too large, without an answer."""
+        """Return whether a file is within the node's size limit. A larger one may make the node drop the connection."""
         if len(data) <= SMALLEST_LIMIT_BYTES:
             return True
         if self._max_bytes is None:
@@ -181,7 +182,7 @@ class _Upload:
         return len(data) <= self._max_bytes
 
     async def _send(self, files: list[_File]) -> None:
-        """Send files in one request; if that is refused because of a file, find it by halving."""
+        """Send files in one request. If the node refuses one of them, find it by bisection and send the others."""
         try:
             if len(files) == 1:
                 await self._client.put_object(*files[0])
@@ -207,7 +208,7 @@ def _is_about_a_file(error: ClientError) -> bool:
 
 
 def _groups(files: Iterator[_File]) -> Iterator[list[_File]]:
-    """Yield files in groups for one request each."""
+    """Group files into requests of at most `GROUP_IMAGES` files and `GROUP_BYTES` bytes."""
     group: list[_File] = []
     size = 0
     for digest, data in files:

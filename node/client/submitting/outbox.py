@@ -1,15 +1,15 @@
-"""The outbox: batches on their way, kept in the data directory until every part is where it was asked to be.
+"""The outbox, a folder in the data directory that stores submitted batches so that a crash cannot lose them.
 
-Owns the folder `outbox/` and its durability. A batch is written here whole before a node is asked anything;
-each signed statement is written before it is offered; all writes are synced and appear whole or not at all. So a
-crash at any instruction loses nothing: `facechain submit --resume` reads what is here and goes on.
+A batch (a "group" of statements) is written in full before any node is contacted, and each statement is
+written before it is sent. All writes are atomic and synced. After a crash, `facechain submit --resume`
+continues from here.
 
-    outbox/groups/NAME/batch.json     what is to be said (see `Draft`)
+    outbox/groups/NAME/batch.json     the batch's description (see `Draft`)
     outbox/groups/NAME/records.bin    the records
-    outbox/groups/NAME/looks.bin      the perceptual hashes, of public batches
-    outbox/groups/NAME/SLOT.statement the statement signed last for a slot (`stage-0000`, `part-0000`)
-    outbox/groups/NAME/receipt.json   the receipt as it was known last
-    outbox/stages/DIGEST              id of the statement that said this stage before
+    outbox/groups/NAME/looks.bin      the perceptual hashes, for public batches
+    outbox/groups/NAME/SLOT.statement the latest signed statement for a slot (`stage-0000`, `part-0000`)
+    outbox/groups/NAME/receipt.json   the latest receipt
+    outbox/stages/DIGEST              the id of the statement that already registered this stage
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ HASH_BYTES: Final = 32
 _HEX_FIELDS: Final = MappingProxyType(
     {"author": False, "manifest_hash": False, "network": True, "seed": True, "seed_commitment": True}
 )
-"""Fields of 32 bytes, and whether they may be null."""
+"""The fields of batch.json that are 32 bytes in hex, and whether each may be null."""
 _PLAIN_FIELDS: Final = MappingProxyType(
     {
         **dict.fromkeys(("width", "height", "micro_batch", "wait"), (int,)),
@@ -52,18 +52,18 @@ _PLAIN_FIELDS: Final = MappingProxyType(
         **dict.fromkeys(("model", "clustering", "filter"), (str, NoneType)),
     }
 )
-"""Fields that JSON has as they are, and their types."""
+"""The fields of batch.json that need no conversion, with their allowed types."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """What is to be said of a batch; with its records, everything that signing needs but the key."""
+    """An unsigned batch, as stored in the outbox. With its records and the key, it suffices to sign the statements."""
 
     author: bytes
     network: bytes | None
-    """None while no node was reached that names it."""
+    """The id of the batch's network; None until a node has been reached, if no genesis file named one."""
     key: str
-    """The key as the command was given it, for `--resume`."""
+    """The key's name or path as given to the command, for `--resume`."""
     path: str
     """Where the images are, for `--resume`."""
     width: int
@@ -80,15 +80,15 @@ class Draft:
     wait: int
     with_objects: bool
     sizes: tuple[tuple[int, int, int], ...] = ()
-    """Count, width and height of the images of one size after the other; empty when all have that of the batch."""
+    """(count, width, height) for each run of images of equal size; empty if all have the same size."""
     sealed: bool = False
-    """Whether the images leave encrypted: the records then name the encrypted files."""
+    """Whether the images are uploaded encrypted. The records then have the hashes of the encrypted files."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """Count and watermark seed of one run of images after the other; empty when all have the seed of the batch."""
+    """(count, seed) for each run of images with the same watermark seed; empty if they all have `seed`."""
 
     @property
     def publication(self) -> Publication:
-        """How much of its images the batch makes public."""
+        """Whether the batch's images are published, unpublished or private."""
         details = (item for stage in self.stages if stage.label == self.model for item in stage.details)
         return Publication.of(public=self.public, model_details=details)
 
@@ -112,7 +112,7 @@ class Draft:
         from ..batch.stages import read_stage_list
 
         try:
-            # Release 0.1.0 kept no batches of several sizes and encrypted none; commit a9bab1c none of several seeds.
+            # Outboxes of earlier releases lack these fields.
             given = {"sizes": [], "sealed": False, "seeds": [], **content}
             values: dict[str, Any] = {field.name: given[field.name] for field in fields(cls)}
             for name, may_be_null in _HEX_FIELDS.items():
@@ -129,7 +129,7 @@ class Draft:
 
 
 def _hash(name: str, value: object) -> bytes:
-    """Read 64 hex digits; ValueError otherwise. Blanks, which `fromhex` skips, would make it shorter."""
+    """Parse exactly 64 hex digits, or raise ValueError. The length is checked twice, as `fromhex` skips whitespace."""
     found = bytes.fromhex(value) if isinstance(value, str) and len(value) == 2 * HASH_BYTES else b""
     if len(found) != HASH_BYTES:
         raise ValueError(f"{name}: expected {2 * HASH_BYTES} hex digits")
@@ -170,10 +170,10 @@ def _damaged(what: str, got: str) -> CheckFailedError:
 
 
 class Outbox:
-    """All groups of one data directory."""
+    """A folder that durably stores submitted batches, each as a `Group`, so that they can be resumed."""
 
     def __init__(self, root: Path) -> None:
-        """Look at `root`, which need not exist yet."""
+        """Use the folder `root`, which need not exist yet."""
         self.root = root
 
     @classmethod
@@ -182,11 +182,12 @@ class Outbox:
         return cls(data_dir.root / FOLDER)
 
     def keep(self, draft: Draft, records: Records, looks: tuple[bytes, ...]) -> Group:
-        """Write a batch durably and return its group; the same batch again is the same group."""
+        """Store a batch durably and return its `Group`. If the same batch is already stored, return that group."""
         group = Group(self.root / "groups" / _name(draft, records))
         seeds = _seeds_of(draft)
         if seeds and group.exists and _seeds_of(group.draft()) != seeds:
-            # These images were submitted while a seed was missing, so their watermarks lead nowhere yet.
+            # The earlier submission lacked a seed, so its watermarks do not resolve. Register the images
+            # again.
             group = Group(self.root / "groups" / _name(draft, records, seeds))
         if group.exists:
             return group
@@ -201,12 +202,16 @@ class Outbox:
         return group
 
     def groups(self) -> tuple[Group, ...]:
-        """Return every group, the oldest first."""
+        """Return every stored batch, oldest first."""
         found = [Group(path) for path in (self.root / "groups").glob("[0-9a-f]*") if path.is_dir()]
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
-        """Return the ids of the batches under a receipt's group, which no node knows; none unless all were sent from here."""
+        """Return the statement ids of a submission's parts, given the `group` id on its receipt.
+
+        Nodes do not index group ids, so the result is empty unless the submission was completed from this
+        outbox.
+        """
         for group in reversed(self.groups()):
             with suppress(CheckFailedError, OSError, KeyError, TypeError, ValueError):  # a damaged receipt
                 receipt = group.receipt()
@@ -215,14 +220,14 @@ class Outbox:
         return ()
 
     def stage_id(self, network: bytes, author: bytes, payload: bytes) -> bytes | None:
-        """Return the id of the statement in which the author said this stage before."""
+        """Return the id of the statement in which the author already submitted this stage, or None."""
         try:
             return bytes.fromhex(self._stage_path(network, author, payload).read_text("ascii"))
         except (FileNotFoundError, ValueError):
             return None
 
     def keep_stage(self, network: bytes, author: bytes, payload: bytes, statement: bytes) -> None:
-        """Remember which statement says a stage."""
+        """Record the id of the statement that submitted a stage, so that later batches can reuse it."""
         write_durably(self._stage_path(network, author, payload), statement.hex().encode("ascii"))
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
@@ -236,7 +241,7 @@ def _seeds_of(draft: Draft) -> bytes:
 
 
 def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
-    """Name a group by author, records and openness; the network is left out, it may not be known yet."""
+    """Derive a batch's folder name from its author, records, publication, seeds and, if known, its network."""
     from ....consensus.base.hashing import sha256
 
     openness = 2 if draft.publication is Publication.UNPUBLISHED else int(draft.public)
@@ -245,19 +250,18 @@ def _name(draft: Draft, records: Records, seeds: bytes = b"") -> str:
 
 
 class Group:
-    """One batch in the outbox."""
+    """The outbox folder of one batch, with its draft, records, signed statements and receipt."""
 
     def __init__(self, path: Path) -> None:
-        """Look at a group's folder."""
         self.path = path
 
     @property
     def exists(self) -> bool:
-        """Tell whether the group is there, which means: whole."""
+        """Whether the batch is stored. Its folder is created atomically, so it is then complete."""
         return (self.path / "batch.json").exists()
 
     def draft(self) -> Draft:
-        """Return what is to be said; CheckFailedError when the file is damaged."""
+        """Load the batch's draft from batch.json. Raise CheckFailedError if the file is damaged."""
         what = str(self.path / "batch.json")
         content = _decode(self.path / "batch.json")
         if content is None or content.get("format") != FORMAT:
@@ -265,13 +269,12 @@ class Group:
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
-        """Return the records."""
         from ....consensus.records import Records
 
         return Records((self.path / "records.bin").read_bytes())
 
     def looks(self) -> tuple[bytes, ...]:
-        """Return the perceptual hashes; none of a batch that is not public."""
+        """Return the perceptual hash of each record; empty for a private batch."""
         from ....media.pixels.perceptual import HASH_BYTES
 
         try:
@@ -281,12 +284,12 @@ class Group:
         return tuple(packed[start : start + HASH_BYTES] for start in range(0, len(packed), HASH_BYTES))
 
     def set_network(self, network: bytes) -> None:
-        """Note the network once it is known."""
+        """Store the id of the batch's network in its draft."""
         content = {**self.draft().to_json(), "network": network.hex()}
         write_durably(self.path / "batch.json", _encode(content))
 
     def statement(self, slot: str) -> Statement | None:
-        """Return the statement signed last for a slot."""
+        """Return the latest signed statement for a slot such as `part-0000`; None if there is none."""
         from ....consensus.statement import Statement
 
         try:
@@ -295,19 +298,18 @@ class Group:
             return None
 
     def keep_statement(self, slot: str, statement: Statement) -> None:
-        """Write a signed statement; only then may it be offered."""
+        """Store a signed statement durably. This must happen before it is sent to a node."""
         write_durably(self.path / f"{slot}.statement", statement.encode())
 
     def receipt(self) -> dict[str, Any] | None:
-        """Return the receipt as it was known last."""
+        """Return the stored receipt as JSON; None if there is none yet."""
         return _decode(self.path / "receipt.json")
 
     def keep_receipt(self, content: dict[str, Any]) -> None:
-        """Write the receipt."""
         write_durably(self.path / "receipt.json", _encode(content))
 
     def drop(self) -> None:
-        """Remove the group, whole or not at all; RefusedError while a command works on it."""
+        """Delete the batch from the outbox atomically. Raise RefusedError if another process is working on it."""
         with temporary_folder(self.path.parent) as gone:
             with self.locked():
                 self.path.rename(gone / self.path.name)
@@ -315,7 +317,7 @@ class Group:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Hold the group, so that no two commands sign for it at once; RefusedError when another does."""
+        """Lock the batch, so that only one process signs for it. Raise RefusedError if it is already locked."""
         with ExitStack() as stack:
             try:
                 stack.enter_context(file_lock(self.path / "lock"))
@@ -328,20 +330,20 @@ class Group:
 
 @contextmanager
 def file_lock(path: Path, *, wait: bool = False) -> Iterator[None]:
-    """Hold a lock that ends with the process at the latest; without `wait`, BlockingIOError if another holds it."""
+    """Hold an exclusive `flock` on a file. Without `wait`, raise BlockingIOError if it is already held."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
         try:
             yield
         finally:
-            fcntl.flock(descriptor, fcntl.LOCK_UN)  # a child that was forked meanwhile would keep it
+            fcntl.flock(descriptor, fcntl.LOCK_UN)  # otherwise a child forked meanwhile would keep the lock
     finally:
         os.close(descriptor)
 
 
 def write_durably(path: Path, content: bytes) -> None:
-    """Put a file in place, whole and synced, or leave what was there."""
+    """Write an owner-only file atomically and sync it, creating its folder if needed."""
     path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     write_file(path, content, mode=0o600, durability=Durability.NAME)
 

@@ -1,4 +1,4 @@
-"""The checks before a batch, one image of it, or a stage is withdrawn."""
+"""Validates the withdrawal of a batch, an image or a stage, and builds its payload."""
 
 from __future__ import annotations
 
@@ -17,11 +17,13 @@ if TYPE_CHECKING:
 async def find_retracted(
     client: NodeApi, target: Target, *, key: bytes, record: int | None
 ) -> tuple[bytes, int | None]:
-    """Return the statement and record that a target names: of an image, the key's oldest claim, else the oldest of all.
+    """Resolve a withdrawal's target to a statement id and an optional record number.
+
+    For an image, choose the key's own oldest registration, else the oldest of all.
 
     Raises:
-        UsageError: a record is given with an image.
-        RefusedError: the key did not register the image and is no administrator's.
+        UsageError: a record number is given together with an image.
+        RefusedError: the key did not register the image and is not an administrator's.
     """
     claims = await claims_of(client, target)
     if not claims:
@@ -59,7 +61,7 @@ async def draft_retraction(
         raise RefusedError(
             f"the target is not in a block (it is {found.receipt.value}), so it cannot be withdrawn"
         )
-    # The rules do not check whether the record is there, and a retraction of none would help nobody.
+    # The consensus rules accept a record number that does not exist, but withdrawing it would have no effect.
     if record is not None:
         count = await client.record_count(target)
         if record not in range(count):

@@ -1,4 +1,4 @@
-"""The steps of a submission, for commands and programs alike: make the draft, keep it in the outbox, deliver it."""
+"""`Submitter`, which runs a submission for commands and programs: draft the batch, store it, and deliver it."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ class Submitter:
     client: NodeApi
     outbox: Outbox
     open_key: Callable[[], LedgerKey]
-    """Called only when something has to be signed or encrypted, since it may ask for a passphrase."""
+    """Returns the signing key. It is called only when the key is needed, since it may prompt for a passphrase."""
     timeout_seconds: float
     on_progress: Progress = lambda _step, _done, _total: None
     on_failure: Callable[[ClientError, SubmissionReceipt | None], object] = lambda _error, _receipt: None
     """Called before a failed delivery raises its error, with the receipt so far if the node acknowledged a part."""
     on_warning: Callable[[str], object] = lambda _warning: None
-    """Called before anything is sent, with each warning that needs no node. The receipt has all."""
+    """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
 
     async def submit(
         self,
@@ -81,7 +81,7 @@ class Submitter:
         return await self.deliver(group, wait=wait, folder=folder, upload=upload)
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
-        """Refuse a file that the node would not accept before anything is signed: viewers could never get it."""
+        """Return the records of the encrypted files. Reject a file that is too large for the node before signing."""
         from ..batch.sealing import SEALED_BYTES_MAX, sealed_records
 
         try:
@@ -115,7 +115,10 @@ class Submitter:
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[Group, int]]:
-    """Yield each batch that is incomplete or lacks confirmations or files, and how many it should wait for (at least `wait`)."""
+    """Yield each outbox batch that still lacks statements, confirmations or files, with the confirmations to await.
+
+    That number is the larger of `wait` and the one that was first requested.
+    """
     for group in outbox.groups():
         draft, receipt = group.draft(), group.receipt()
         wanted = max(wait, draft.wait)

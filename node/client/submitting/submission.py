@@ -1,7 +1,6 @@
-"""From a batch to what has to be said on the chain: parts within the network's limits, and receipts over them.
+"""Splits a batch into parts that fit the network's limits, builds their headers, and defines the receipt.
 
-Owns the division into parts, the headers of the parts and the receipt that covers all of them. It asks no node
-and writes no file; `delivery` does.
+This module does no I/O; `delivery` signs and sends the parts.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
     from .outbox import Draft
 
 STATEMENT_OVERHEAD_BYTES: Final = 704
-"""Header (at most 420 bytes), signature, seed and MessagePack's own bytes, rounded up."""
+"""Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
 
 LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
 """Receipt levels in rising order; a group is at the lowest level of its parts."""
@@ -44,7 +43,7 @@ def make_draft(
     sealed: bool = False,
     unpublished: bool = False,
 ) -> Draft:
-    """Return what is to be said of a batch; a producer's private batch stays private, and so do sealed images."""
+    """Build the outbox draft of a batch. It is private if the producer or caller says so, or if it is encrypted."""
     from ....consensus.statement import seed_commitment
     from ..batch.stages import mark_unpublished
     from .outbox import Draft
@@ -63,7 +62,7 @@ def make_draft(
         height=folder.height,
         public=public,
         seed=folder.seed if public else None,
-        # A public batch must open what it commits to.
+        # A public batch may commit only to a seed that it reveals.
         seed_commitment=commitment if folder.seed is not None or not public else None,
         micro_batch=folder.micro_batch,
         manifest_hash=folder.manifest_hash,
@@ -81,16 +80,16 @@ def make_draft(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """One part of a batch, without its references to stages."""
+    """A slice of a batch that fits into one statement. `part_header` adds its references to the stages."""
 
     index: int
     payload: ImageBatch
     records_root: bytes
     perceptual_root: bytes | None = None
     size: tuple[int, int] | None = None
-    """Width and height of its images, None when they have those of the batch."""
+    """The width and height of this part's images; None to use those of the batch."""
     seed_commitment: bytes | None = None
-    """In a batch with several seeds: the commitment to this part's, if it has one."""
+    """The commitment to this part's seed, if the batch has several seeds."""
 
 
 def records_per_part(params: Params, *, public: bool) -> int:
@@ -135,7 +134,7 @@ def split(draft: Draft, records: Records, looks: Sequence[bytes], params: Params
 
 
 def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int], bytes | None]]:
-    """Yield start, end, size and seed of each run of images that share both."""
+    """Yield (start, end, size, seed) for each run of consecutive images with the same size and seed."""
     sizes = draft.sizes or ((images, draft.width, draft.height),)
     seeds = draft.seeds or ((images, draft.seed),)
     size_ends, seed_ends = (list(accumulate(run[0] for run in runs)) for runs in (sizes, seeds))
@@ -144,7 +143,7 @@ def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int]
 
 
 def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
-    """Return the signed header of a part; `ids` are the statement ids of the batch's stages by label."""
+    """Build the header to be signed for one part. `ids` maps the batch's stage labels to statement ids."""
     from ....consensus.statement import ABSENT, BatchHeader, group_id
     from ..batch.stages import resolve
 
@@ -173,21 +172,20 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
 
 @dataclass(slots=True, kw_only=True)
 class Item:
-    """One statement of a submission and how far it has come."""
+    """The status of one statement of a submission: a stage, or a part of the batch."""
 
     slot: str
     label: str
-    """A stage's label; of a part, its number from 1."""
+    """The stage's label, or a text such as "part 1 of 3"."""
     images: int = 0
     id: bytes | None = None
     level: str = MISSING
     height: int | None = None
     confirmations: int = 0
     reused: bool = False
-    """It was said before; nothing new was signed for it."""
+    """Whether an earlier submission's statement was reused, so that nothing new was signed."""
 
     def to_json(self) -> dict[str, Any]:
-        """Return the item as receipts show it."""
         return {
             "label": self.label,
             "id": None if self.id is None else self.id.hex(),
@@ -201,7 +199,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmissionReceipt:
-    """One receipt over all parts of a batch, or over what is missing of it."""
+    """The result of submitting a batch: the status of all its stages and parts, and of the upload."""
 
     network: bytes
     author: bytes
@@ -210,15 +208,15 @@ class SubmissionReceipt:
     stages: tuple[Item, ...]
     parts: tuple[Item, ...]
     objects: Mapping[str, Any]
-    """How many images the node took, or why none."""
+    """A summary of the upload: the number of files `sent`, and the reason if any were `skipped`."""
     left_out: tuple[str, ...] = ()
-    """Files of the folder that were not submitted; known while the folder is at hand."""
+    """The files of the folder that were not submitted. Empty for a resumed submission."""
     warnings: tuple[str, ...] = ()
-    """Of watermarks that do not lead to this registration; known for as long."""
+    """Warnings for the user, such as about watermarks that will not resolve. Empty for a resumed submission."""
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """Labels of what no node has acknowledged, or what was refused."""
+        """The slots (such as `part-0000`) of the statements that were refused, or that no node has acknowledged."""
         bad = (MISSING, Receipt.REFUSED.value)
         return tuple(f"{item.slot}" for item in (*self.stages, *self.parts) if item.level in bad)
 
@@ -235,7 +233,7 @@ class SubmissionReceipt:
 
     @property
     def is_resubmission(self) -> bool:
-        """Tell whether all parts had been submitted before."""
+        """Whether all parts had been submitted before."""
         return all(item.reused for item in self.parts)
 
     def to_json(self) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""What `retract` and `erase` are given: the id of a statement, or an image or its hash."""
+"""Resolves the target of `retract` or `erase` (a statement id, an image or its hash) to its registrations."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """An id or hash, or the hashes of an image file."""
+    """The target of a withdrawal or erasure: a statement id, an image's hash, or the hashes of an image file."""
 
     digest: bytes
-    """Of a file: its file hash."""
+    """The id or hash that was given, or the file hash if a file was given."""
     pixel_hash: bytes | None = None
     is_file: bool = False
 
@@ -35,9 +35,9 @@ class Claim:
 
 
 async def claims_of(client: NodeApi, target: Target) -> list[Claim]:
-    """Return the registrations of an image, the oldest first; none if the target may be the id of a statement.
+    """Return the registrations of the target image, oldest first; empty if the target is a statement id or unknown.
 
-    Anyone can register any 32 bytes as either kind of hash, so a match of one kind must not hide the others.
+    Anyone can register any 32 bytes as a pixel hash or a file hash, so both kinds are always searched.
 
     Raises:
         NotFoundError: the target is a file that is not registered.
@@ -60,13 +60,12 @@ async def claims_of(client: NodeApi, target: Target) -> list[Claim]:
 
 
 async def oldest_claim(client: NodeApi, file_hash: bytes) -> Claim | None:
-    """Return the registration that decides about a file; RefusedError if the node has pruned it."""
+    """Return a file's first registration, whose author may erase it. Raise RefusedError if the node has pruned it."""
     found = await client.file_registrations(file_hash)
     return _claim(found[0]) if found else None
 
 
 async def is_administrator(client: NodeApi, key: bytes) -> bool:
-    """Tell whether a key has the role admin."""
     roles = await client.roles(None)
     return any((entry.role, entry.key, entry.held) == ("admin", key, True) for entry in roles.entries)
 

@@ -1,4 +1,4 @@
-"""The steps of a submission whose files are not published: references for the node, and what is public already."""
+"""Extra steps for batches whose files are not published: uploading thumbnails, and warning of earlier publication."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ ALREADY_PUBLIC: Final = {
 
 
 async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
-    """Return warnings about the images of which the chain already shows more than `chosen` would."""
+    """Return warnings about images that an earlier registration made more public than `chosen` would."""
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
-    except (NotFoundError, RefusedError):  # a node of commit 7d22a30
+    except (NotFoundError, RefusedError):  # release 7d22a30 has no bulk lookup
         return []
     shown = {
         FileState.PUBLISHED: Publication.PUBLISHED,
@@ -55,7 +55,7 @@ def _describe(folder: BatchFolder, name: str) -> str:
 
 
 async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
-    """Return the choice of a batch, from what the node says of its header."""
+    """Return whether a batch is published, unpublished or private, given its header as the node's JSON."""
     stage = None
     if batch.get("public") and isinstance(model := batch.get("model"), str):
         stage = (await client.statement(bytes.fromhex(model))).content.get("payload")
@@ -66,7 +66,7 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
 async def send_references(
     client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
 ) -> dict[str, Any]:
-    """Hand the node a reference of each image, and return what a receipt says about the files."""
+    """Upload a thumbnail of each image for confirming matches, and return the receipt's `objects` summary."""
     from ..batch.folder import read_batch
 
     held, why = 0, "the files are not published"

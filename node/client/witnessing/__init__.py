@@ -1,1 +1,1 @@
-"""An administrator's votes for checkpoints."""
+"""Signs and records an administrator's votes for checkpoints, by hand or automatically."""

@@ -1,7 +1,7 @@
-"""What one administrator's key vouched for, kept for good.
+"""Stores an administrator's checkpoint votes in an append-only file.
 
-Owns a file that only grows. A vote is on disk before it is signed, so whatever happens afterwards, the key can say the
-same again and nothing else. A line that a crash cut short was never signed.
+A vote is written to disk before it is signed, so after a crash the key can repeat its vote but never
+contradict it. An incomplete last line was never signed and is discarded.
 
     votes/KEY-NETWORK.jsonl    {"height": …, "hash": …, "sequence": …, "time_ms": …}
 """
@@ -31,17 +31,17 @@ PRIVATE_MODE: Final = 0o700
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vote:
-    """A checkpoint as it is signed; signing it again gives the same bytes."""
+    """A vote for a block as a checkpoint, with all the fields needed to sign the identical statement again."""
 
     height: int
     hash: bytes
-    """Of the block."""
+    """The hash of the block that is voted for."""
     sequence: int
-    """Of the statement."""
+    """The sequence number of the vote's statement."""
     time_ms: int
 
     def encode(self) -> bytes:
-        """Return a line of the file."""
+        """Return the vote as one JSON line of the vote file."""
         content = {
             "height": self.height,
             "hash": self.hash.hex(),
@@ -52,7 +52,7 @@ class Vote:
 
     @classmethod
     def decode(cls, line: bytes, what: str) -> Self:
-        """Read a line; CheckFailedError when it is none."""
+        """Parse one line of the vote file named `what`. Raise CheckFailedError if it is malformed."""
         try:
             fields = Fields.of(what, json.loads(line))
             return cls(
@@ -71,10 +71,10 @@ class Vote:
 
 
 class Votes:
-    """The votes of one key, while no other process can add any."""
+    """One key's recorded checkpoint votes, backed by a vote file that the caller has locked."""
 
     def __init__(self, file: BinaryIO, what: str) -> None:
-        """Read an open file."""
+        """Load the votes from an open file, and truncate an incomplete last line. `what` names the file in errors."""
         self._file = file
         content = file.read()
         whole = content.rfind(b"\n") + 1
@@ -90,11 +90,11 @@ class Votes:
         return self._votes.get(height)
 
     def newest_first(self) -> Iterator[Vote]:
-        """Yield all votes, the highest block's first."""
+        """Yield all votes, from the highest block down."""
         return iter(sorted(self._votes.values(), key=lambda vote: -vote.height))
 
     def keep(self, vote: Vote) -> None:
-        """Write a vote durably; only then may it be signed. ValueError for a second block at one height."""
+        """Append a vote and fsync it; only then may it be signed. Raise ValueError if it contradicts an earlier one."""
         before = self._votes.get(vote.height)
         if before is not None and before.hash != vote.hash:
             raise ValueError(f"block {vote.height}: expected {before.hash.hex()}, got {vote.hash.hex()}")
@@ -105,21 +105,20 @@ class Votes:
 
 
 class VoteFile:
-    """Where the votes of one key on one network are."""
+    """The file that records one key's checkpoint votes on one network."""
 
     def __init__(self, path: Path) -> None:
-        """Look at `path`, which need not exist yet."""
         self.path = path
 
     @classmethod
     def of(cls, data_dir: DataDir, key: bytes, network_id: bytes) -> Self:
-        """Return the file in a data directory."""
+        """Return the vote file for a key and network in a data directory."""
         name = "-".join(part[:NAME_BYTES].hex() for part in (key, network_id))
         return cls(data_dir.root / FOLDER / f"{name}.jsonl")
 
     @contextmanager
     def held(self) -> Iterator[Votes]:
-        """Wait until no other process is at it, and read the votes."""
+        """Lock the file against other processes, waiting if necessary, and yield its votes."""
         self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         with self.path.open("a+b") as file:
             fcntl.flock(file, fcntl.LOCK_EX)

@@ -1,7 +1,7 @@
-"""A key that vouches for blocks and says nothing else.
+"""Signs checkpoint votes so that a key never contradicts itself.
 
-Owns the order of the steps: what the key said before is read, the block is compared with it, the new vote is written
-down, and only then signed and offered. Whoever holds a `Voucher` can get no other signature out of it.
+For each vote, the key's earlier votes are read and compared with the node's chain. The new vote is then
+written to disk, and only after that signed and sent. `Voucher` signs no other kind of statement.
 """
 
 from __future__ import annotations
@@ -27,35 +27,37 @@ if TYPE_CHECKING:
     from .votes import Votes
 
 VOTES_COMPARED_MAX: Final = 150
-"""Votes that are compared with the node's chain; any more above its newest checkpoint count as contradicted."""
+"""Most earlier votes to compare with the node's chain. Any others above its newest checkpoint count as conflicts."""
 
 
 class Contradiction(RefusedError):
-    """The key vouched for another chain than the node's."""
+    """The key has already voted for a block that conflicts with the node's chain."""
 
 
 class Voucher:
     """Signs checkpoints with one key, and records each vote before it is sent."""
 
     def __init__(self, key: LedgerKey, network_id: bytes, file: VoteFile) -> None:
-        """Take the key for good; `file` has what it said before."""
+        """`file` records the key's earlier votes on this network."""
         self._key = key
         self._network_id = network_id
         self._file = file
 
     @classmethod
     def of(cls, data_dir: DataDir, key: LedgerKey, network_id: bytes) -> Self:
-        """Let the key speak on one network; a data directory keeps what it says."""
+        """Return a checkpoint signer that records its votes in the data directory."""
         return cls(key, network_id, VoteFile.of(data_dir, key.public, network_id))
 
     async def vouch(self, client: NodeApi, height: int, *, anew: bool = False) -> StatementStatus:
-        """Vouch for the block at a height of the node's chain.
+        """Sign and submit a checkpoint vote for the block at `height` of the node's chain.
 
-        A vote that was signed before is offered again as it is, unless `anew`.
+        An earlier vote for that block is sent again unchanged. With `anew`, it gets a new sequence number and
+        time.
 
         Raises:
-            Contradiction: the key vouched for another block there, or for a chain that may still become final.
-            RefusedError: the node took no such statement.
+            Contradiction: the key voted for another block at that height, or for a branch that may still
+                become final.
+            RefusedError: the node refused the statement.
         """
         with self._file.held() as votes:
             newest = islice(votes.newest_first(), VOTES_COMPARED_MAX)
@@ -77,7 +79,7 @@ class Voucher:
         )
 
     async def _offer(self, client: NodeApi, votes: Votes, vote: Vote) -> StatementStatus:
-        """Hand in a vote; when another statement took its number, write it down with the next one and try again."""
+        """Submit a vote. If its sequence number is taken, record the vote with the next number and retry."""
         for _ in range(SIGNINGS_MAX):
             try:
                 return await client.submit(self._sign(vote))
@@ -129,7 +131,7 @@ async def create_checkpoint(
 
 
 def _checked(board: Checkpoints, height: int, votes: Votes) -> bytes:
-    """Return the hash of the node's block at a height; Contradiction when the key may not vouch for it."""
+    """Return the hash of the node's block at `height`. Raise Contradiction if it conflicts with an earlier vote."""
     found = board.chain.get(height)
     if found is None:
         raise RefusedError(

@@ -1,7 +1,7 @@
-"""An administrator's witness: follows a node and vouches for its blocks as they come of age.
+"""The witness, which follows a node and signs an administrator's checkpoint votes as blocks become deep enough.
 
-Owns when to vouch and what it tells. It starts from what the chain and the votes on disk say, so it can be ended at any
-moment; a node that is gone is waited for.
+Its only state is the chain and the vote file, so it can be stopped at any time. If the node goes away, it
+waits.
 """
 
 from __future__ import annotations
@@ -22,22 +22,21 @@ if TYPE_CHECKING:
     from ..submitting.authoring import Author
 
 RETRY_SECONDS: Final = 1.0
-"""Until a node that ended the stream is asked again."""
+"""The delay before reconnecting after the node's event stream ends or fails."""
 HASH_DIGITS: Final = 16
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What the witness did, or why it waits."""
+    """A status message of the witness: the block that it voted for, or why it is waiting or refusing."""
 
     state: str
-    """`vouched`, `waiting` or `refused`."""
+    """One of `vouched` (a vote was signed), `waiting` and `refused`."""
     text: str
     height: int | None = None
     hash: str | None = None
 
     def to_json(self) -> dict[str, Any]:
-        """Return the report for --json."""
         return asdict(self)
 
 
@@ -54,7 +53,7 @@ class Witness:
         depth: int,
         tell: Callable[[Report], None],
     ) -> None:
-        """Vouch for the multiples of `every` once they are `depth` blocks deep; `tell` takes each new report."""
+        """Vote for heights that are multiples of `every`, once `depth` blocks deep. `tell` receives each new status."""
         self._client = client
         self._author = author
         self._data_dir = data_dir
@@ -64,7 +63,7 @@ class Witness:
         self._told: Report | None = None
 
     async def run(self) -> None:
-        """Work until it is cancelled."""
+        """Check for due checkpoints at every new tip, until cancelled."""
         while True:
             try:
                 async with aclosing(self._client.events()) as events:
@@ -76,7 +75,7 @@ class Witness:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def look(self) -> None:
-        """Vouch for what is due on the node's chain now."""
+        """Sign and submit the checkpoint votes that are due now, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
         board = await self._client.checkpoints()
         if status.syncing:
@@ -94,7 +93,7 @@ class Witness:
         return self._tell_of(board, key)
 
     def _tell_of(self, board: Checkpoints, key: bytes) -> None:
-        """Say what this key vouched for last, and what comes next."""
+        """Report the key's latest vote, and the next block that is due."""
         following, tip = board.next_due(every=self._every, depth=self._depth)
         plan = f"block {following} is next, when the tip is at {tip}"
         mine = next((block for block in board.blocks.values() if key in block.approvals), None)
