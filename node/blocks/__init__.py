@@ -1,1 +1,1 @@
-"""Blocks on disk, and the look-ups over those of the active chain."""
+"""Stores blocks and indexes the active chain, so that statements and images can be found by id or hash."""

@@ -1,7 +1,6 @@
-"""How a block lies in the store: what is written when it is kept, connected or disconnected.
+"""Writes and reads the stored form of blocks: headers, bodies, state changes and undo data.
 
-Owns the rows of headers, bodies and undo data. Every function works inside a transaction of the caller;
-whether a block is valid was decided before.
+Every function works inside the caller's transaction, and assumes that the block has been validated as needed.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ from .index import (
 
 
 def write_connected(writer: Writer, block: Block, delta: Delta, checked: Sequence[Checked]) -> None:
-    """Write all that belongs to a block that becomes the tip, but header and body (:func:`write_parts`)."""
+    """Write the state changes, undo data and indexes of the new tip. :func:`write_parts` writes the block itself."""
     apply_delta(writer, delta)
     writer.put(Table.UNDO, block.hash, delta.encode())
     write_index(writer, block.header.height, block.hash, checked)
@@ -36,7 +35,7 @@ def write_connected(writer: Writer, block: Block, delta: Delta, checked: Sequenc
 
 
 def write_disconnected(writer: Writer, block: Block) -> None:
-    """Take back all that :func:`write_connected` wrote but header and body; raises StoreDamaged."""
+    """Undo :func:`write_connected` for the tip block, keeping its header and body. Raises StoreDamaged."""
     undo = writer.get(Table.UNDO, block.hash)
     if undo is None:
         raise StoreDamaged(block.hash, "undo data")
@@ -54,14 +53,14 @@ def write_parts(writer: Writer, block: Block) -> None:
 
 
 def write_header(writer: Writer, sealed: SealedHeader) -> None:
-    """Write a header whose body is not here, below a block that is kept."""
+    """Store a header without its body, so that a stored descendant can be linked to the chain on reload."""
     writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([0]))
 
 
 def write_refused(writer: Writer, block_hash: bytes, sealed: SealedHeader | None) -> None:
-    """Remember that a block broke a rule, and let go of its body.
+    """Mark a block as invalid in the store, and delete its body.
 
-    ``sealed`` is None when the header was stored already; a header that is not known at all is left out.
+    `sealed` may be None if the header is already stored. If it is not stored either, no mark is written.
     """
     row = None if sealed is None else sealed.encode()
     if row is None:
@@ -85,7 +84,7 @@ def apply_delta(writer: Writer, delta: Delta) -> None:
 
 
 def stored_block(reader: Reader, block_hash: bytes) -> Block:
-    """Read a whole block back; raises StoreDamaged."""
+    """Load a block from the store. Raises StoreDamaged if it is missing or cannot be decoded."""
     chain = ChainReader(reader)
     try:
         sealed, body = chain.sealed_header(block_hash), chain.body(block_hash)

@@ -1,7 +1,7 @@
-"""The batches that a watermark names: found by how the commitment to their seed begins.
+"""Finds the batches that a watermark refers to, by the prefix of their seed commitment.
 
-Owns that index. It is in memory alone, made from the chain when the first watermark is looked for, and brought up to date
-with every one after it. So the store has nothing of it, and a reorganisation needs no care.
+The index exists only in memory. It is built at the first look-up and updated at each later one, so it needs
+no stored rows and no notification of reorganisations.
 """
 
 from __future__ import annotations
@@ -17,35 +17,34 @@ from ...media.watermark_code import COMMITMENT_BYTES, split_code
 from .index import ChainReader, Place
 
 INDEX_AT: Final = 64
-"""Where the generator index is in a record: behind two hashes."""
+"""Byte offset of the generator index in a record, after the two hashes."""
 INDEX_BYTES: Final = 4
 ANY_INDEX: Final = (0, 2**32 - 1)
 
 
 @dataclass(frozen=True, slots=True)
 class _Batch:
-    """A batch that has a seed."""
+    """The index entry of a batch that has a seed commitment."""
 
     place: Place
     block_hash: bytes
     beginning: bytes
-    """Of the commitment to the seed."""
+    """The first bytes of the seed commitment, as a watermark contains them."""
     indices: tuple[int, int]
-    """Least and greatest generator index of its images; `ANY_INDEX` where its records were pruned."""
+    """Lowest and highest generator index in the batch, or `ANY_INDEX` if its records were pruned."""
 
 
 class Commitments:
-    """Finds the batches of the active chain; safe to share between threads."""
+    """A thread-safe, in-memory index from watermark codes to batches on the active chain."""
 
     def __init__(self) -> None:
-        """Start with none."""
         self._batches: list[_Batch] = []
-        """Oldest first."""
+        """The indexed batches, oldest first."""
         self._tip = b""
         self._lock = Lock()
 
     def batches_of(self, chain: ChainReader, code: bytes) -> tuple[Place, ...]:
-        """Return the places of the batches that may have a picture with this watermark, oldest first."""
+        """Return the positions of the batches that may contain an image with this watermark, oldest first."""
         beginning, index = split_code(code)
         with self._lock:
             self._follow(chain)
@@ -56,7 +55,7 @@ class Commitments:
             )
 
     def _follow(self, chain: ChainReader) -> None:
-        """Leave what is not on the chain any more, and take up what is new."""
+        """Update the index to the chain's tip: drop disconnected batches and add new ones."""
         tip, batches = chain.tip_hash(), self._batches
         if tip == self._tip:
             return
@@ -77,7 +76,7 @@ def _batches_at(chain: ChainReader, height: int) -> Iterator[_Batch]:
 
 
 def _span(records: Records) -> tuple[int, int]:
-    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+    import numpy as np  # noqa: PLC0415 - loaded at the first look-up
 
     rows = np.frombuffer(records.packed, np.uint8).reshape(-1, RECORD_BYTES)
     indices = rows[:, INDEX_AT : INDEX_AT + INDEX_BYTES].copy().view(">u4")
@@ -85,7 +84,7 @@ def _span(records: Records) -> tuple[int, int]:
 
 
 def records_with(records: Records, code: bytes) -> Iterator[int]:
-    """Yield the numbers of the records of a batch that have the generator index of a watermark."""
+    """Yield the indexes of the records whose generator index equals that in the watermark `code`."""
     wanted = split_code(code)[1].to_bytes(INDEX_BYTES, "big")
     at = records.packed.find(wanted, INDEX_AT)
     while at >= 0:

@@ -1,6 +1,6 @@
-"""What is raised when the store does not hold what was written to it.
+"""Defines the errors for chain data that is missing from the store or cannot be decoded.
 
-Owns the errors. A missing row is never an empty answer: an audit would take a lost retraction for none.
+A missing row must raise instead of giving an empty result, or an audit could overlook a lost withdrawal.
 """
 
 from __future__ import annotations
@@ -9,12 +9,12 @@ from ..store.errors import StoreError
 
 
 class StoreDamaged(StoreError):
-    """Something that was written earlier is missing, or does not read back."""
+    """A block's header, body or undo data is missing from the store or cannot be decoded."""
 
     code = "store-damaged"
 
     def __init__(self, block_hash: bytes, what: str, got: str = "nothing") -> None:
-        """Say what of which block is not as it was written."""
+        """`what` names the damaged part of the block, and `got` describes what was read instead."""
         super().__init__(
             f"{what} of block {block_hash.hex()}: expected it in the store as it was written, got {got}; "
             "restore a backup, or remove the data directory's store and sync again"
@@ -22,12 +22,12 @@ class StoreDamaged(StoreError):
 
 
 class RowDamaged(StoreError):
-    """A row that leads to a block or statement is missing, or does not read back."""
+    """An index row that points to a block or statement is missing or cannot be decoded."""
 
     code = "store-damaged"
 
     def __init__(self, what: str, got: str = "nothing") -> None:
-        """Say which row is not as it was written."""
+        """`what` names the damaged row, and `got` describes what was read instead."""
         super().__init__(
             f"{what}: expected it in the store as it was written, got {got}; "
             "restore a backup, or run 'facechain db verify'"

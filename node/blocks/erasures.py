@@ -1,8 +1,8 @@
-"""The erasure requests that this node has seen in blocks.
+"""Finds and remembers the requests, published in blocks, to erase image files.
 
-They are kept in a file beside the store, not in it. So the store stays one that older nodes can open, a request that
-came while the node ran an older release is found later, and a request stays in force after a reorganisation or the
-restore of an older store. The file may be deleted: the blocks are then searched again.
+They are kept in a file next to the store. Older releases can thus still open the store, requests made while
+one of them ran are found later, and a request stays in force after a reorganisation or a restore. If the file
+is deleted, the blocks are searched again.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from ..store.port import Reader
 from ..store.schema import Table
 
 SEARCHED_KEPT: Final = 1_024
-"""Hashes of searched blocks that are remembered, so that older snapshots and reorganisations need no new search."""
+"""Number of searched block hashes to remember, so that older snapshots and reorganisations need no new search."""
 SAVED_EVERY_BLOCKS: Final = 256
 
 _ROW: Final = struct.Struct(">B32s32sI")
-"""Kind, statement id, batch and record; or `_SEARCHED`, a block hash and zeros."""
+"""A row of the file: `_REQUEST`, statement id, batch id and record index; or `_SEARCHED`, a block hash and zeros."""
 _REQUEST, _SEARCHED = 1, 2
 _ALL_RECORDS: Final = 2**32 - 1
 
@@ -38,7 +38,7 @@ _log = logging.getLogger(__name__)
 
 
 class Blocks(Protocol):
-    """What is needed of `index.ChainReader`."""
+    """The methods of `index.ChainReader` that the search for erasure requests uses."""
 
     reader: Reader
 
@@ -57,33 +57,33 @@ class Blocks(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignedErasure:
-    """A request of a batch's author or of an administrator."""
+    """An erasure request by the batch's author or an administrator, with the id of the statement that made it."""
 
     statement: bytes
     erasure: Erasure
 
     def encode(self) -> bytes:
-        """Return its row of the file."""
+        """Encode the request as one row of the erasures file."""
         record = _ALL_RECORDS if self.erasure.record is None else self.erasure.record
         return _ROW.pack(_REQUEST, self.statement, self.erasure.batch, record)
 
 
 class ErasureIndex:
-    """Finds the requests of a chain when it is asked. Threads may share it."""
+    """A thread-safe index of a chain's erasure requests. Each query first searches any new blocks."""
 
     def __init__(self) -> None:
-        """Know none, and keep them in memory until `keep_in` is called."""
+        """Create an empty index, which stays in memory only until `keep_in` is called."""
         self._lock = Lock()
         self._path: Path | None = None
         self._found: list[SignedErasure] = []
         self._by_batch: dict[bytes, dict[int | None, SignedErasure]] = {}
         self._searched: dict[bytes, None] = {}
-        """Blocks that were searched with all their ancestors, the newest last."""
+        """Hashes of blocks that have been searched together with all their ancestors, newest last."""
         self._unsaved_blocks = 0
         self._saved = 0
 
     def keep_in(self, path: Path) -> None:
-        """Read what an earlier run left in a file, and add to it from now on."""
+        """Load the requests saved in the file `path`, and append new ones to it from now on."""
         with self._lock:
             self._path, data = path, b""
             with suppress(FileNotFoundError):
@@ -95,13 +95,13 @@ class ErasureIndex:
                 elif kind == _REQUEST:
                     erasure = Erasure(batch=batch, record=None if record == _ALL_RECORDS else record)
                     self._add(SignedErasure(statement=name, erasure=erasure))
-                else:  # after a power cut: what follows may claim blocks whose requests were lost
+                else:  # torn by a power cut: later rows might mark blocks as searched whose requests were lost
                     os.truncate(path, number * _ROW.size)
                     break
             self._saved = len(self._found)
 
     def of_batch(self, chain: Blocks, batch: bytes) -> dict[int | None, SignedErasure]:
-        """Return the requests about a batch by record; None stands for all records."""
+        """Return a batch's erasure requests by record index. The key None means the whole batch."""
         with self._lock:
             self._catch_up(chain)
             return dict(self._by_batch.get(batch, {}))
@@ -129,7 +129,7 @@ class ErasureIndex:
             self._save(chain.tip_hash())
 
     def _add(self, item: SignedErasure) -> None:
-        """Keep the first request about a record."""
+        """Add a request, unless there already is one for the same record."""
         of_batch = self._by_batch.setdefault(item.erasure.batch, {})
         if item.erasure.record not in of_batch:
             of_batch[item.erasure.record] = item
@@ -162,7 +162,7 @@ def _erasures_at(chain: Blocks, height: int) -> Iterator[SignedErasure]:
     """Yield the requests in a block that name an earlier batch and come from its author or an administrator."""
     block_hash = chain.block_hash(height) or b""
     stored = chain.reader.get(Table.BODIES, block_hash) or chain.reader.get(Table.PRUNED, block_hash) or b""
-    if ERASURE_TAG.encode() not in stored:  # spares decoding nearly every block
+    if ERASURE_TAG.encode() not in stored:  # avoids decoding nearly every block
         return
     state = StateView(chain.reader)
     for statement in chain.statements_at(height):

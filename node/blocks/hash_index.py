@@ -1,9 +1,8 @@
-"""The search of the whole chain by perceptual hash.
+"""Searches the whole chain for images with a similar perceptual hash.
 
-Owns which blocks are indexed in memory. The index is a cache of the store: every search checks it against the snapshot
-that it is given and scans the blocks that it lacks, so no event of the chain has to reach it. Pruning keeps the hashes.
-
-Source: ``docs/scaling.md``, section "Search".
+The in-memory index is only a cache of the store. Each search checks it against the given snapshot and scans
+any blocks that it lacks, so it needs no notification of new blocks or reorganisations. Pruning does not
+remove perceptual hashes. See `docs/scaling.md`, section "Search".
 """
 
 from __future__ import annotations
@@ -21,17 +20,17 @@ if TYPE_CHECKING:
     from .hash_segment import Segment
 
 INDEXED_HASHES_MAX: Final = 16_000_000
-"""Bounds the memory, at 1.5 GB. Hashes beyond it are scanned in the store."""
+"""Most hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
 
 SEGMENT_HASHES_MIN: Final = 16_384
-"""New hashes are scanned in the store until there are so many."""
+"""Fewest new hashes for which an in-memory segment is built. Until then they are scanned in the store."""
 
 SEGMENT_GROWTH: Final = 4
 """A segment is merged with newer ones unless it is this many times as large, so there are few."""
 
 
 class HashIndex:
-    """Searches snapshots of one chain, from any number of threads. It takes no memory before the first search."""
+    """A thread-safe, in-memory index of a chain's perceptual hashes. It is built at the first search."""
 
     def __init__(self) -> None:
         self._segments: tuple[Segment, ...] = ()
@@ -43,7 +42,10 @@ class HashIndex:
         return sum(len(segment.hashes) for segment in self._segments)
 
     def search(self, chain: ChainReader, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int]:
-        """Return the nearest images, each once, and how many the chain has. It blocks, longest when it indexes."""
+        """Return up to `limit` distinct nearest images, and the total number of hashes searched.
+
+        The call blocks, and takes longest when it has to extend the index.
+        """
         # While one thread indexes, the others scan what is missing.
         if self._updating.acquire(blocking=False):
             try:
@@ -59,7 +61,7 @@ class HashIndex:
         return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
 
     def _on(self, chain: ChainReader) -> tuple[Segment, ...]:
-        """Return the segments, cut back to the blocks that a chain has."""
+        """Return the segments, trimmed to the blocks that are on `chain`."""
         kept = []
         for segment in self._segments:
             part = segment.on(chain)
@@ -75,7 +77,7 @@ class HashIndex:
         last_height, count = _new_blocks(chain, first_height, INDEXED_HASHES_MAX - self.indexed)
         if count < SEGMENT_HASHES_MIN:
             return
-        from .hash_segment import Segment  # noqa: PLC0415 - a node that nobody asks does without numpy
+        from .hash_segment import Segment  # noqa: PLC0415 - numpy is loaded at the first search
 
         # Merged segments are freed first and read again, so that no hash is in memory twice.
         while self._segments and self._segments[-1].count < SEGMENT_GROWTH * count:
@@ -89,7 +91,7 @@ def _next_height(segments: Sequence[Segment]) -> int:
 
 
 def _new_blocks(chain: ChainReader, first_height: int, hashes_max: int) -> tuple[int, int]:
-    """Return the last of the blocks from a height whose hashes fit, and how many hashes they have."""
+    """Return the last height and the hash count of the blocks from `first_height` that fit into `hashes_max`."""
     last_height, count = first_height, 0
     for height, batches in groupby(chain.looks(first_height), key=lambda batch: batch[0].height):
         more = sum(len(column) for _, column in batches) // HASH_BYTES

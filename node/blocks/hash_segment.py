@@ -1,4 +1,4 @@
-"""The perceptual hashes of a range of blocks, in memory."""
+"""Keeps the perceptual hashes of a range of blocks in memory, as one segment of `hash_index`."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ from .likeness import Near, Wanted, scan
 from .multi_index import Hashes, MultiIndex
 
 TABLES_FROM_HASHES: Final = 131_072
-"""Fewer are scanned as fast."""
+"""Fewest hashes for which a segment builds a `MultiIndex`. Below this, a linear scan is as fast."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Segment:
-    """Hashes in the order of the chain. Nothing in it changes, so threads share it without a lock."""
+    """The perceptual hashes of a range of blocks, in chain order. Immutable, so threads can share it."""
 
     first_height: int
     anchors: tuple[tuple[int, bytes | None], ...]
-    """Height and hash of the last block that counts, then of earlier ones at doubling distances."""
+    """Height and hash of the segment's last valid block, then of earlier ones at doubling distances, to detect forks."""
     count: int
-    """Hashes that count: those up to the first anchor. A reorganisation leaves stale ones behind them."""
+    """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
     hashes: Hashes
     tables: MultiIndex | None
     heights: NDArray[np.int64]
     statements: NDArray[np.uint32]
     first_rows: NDArray[np.uint32]
-    """Of each batch: its block, its number there, and its first row in `hashes`."""
+    """Each batch's first row in `hashes`. `heights` and `statements` give the batch's position in the chain."""
 
     @classmethod
     def read(cls, chain: ChainReader, first_height: int, last_height: int, count: int) -> Self:
@@ -63,11 +63,11 @@ class Segment:
 
     @property
     def last_height(self) -> int:
-        """Of the last block that counts."""
+        """Height of the segment's last valid block."""
         return self.anchors[0][0]
 
     def on(self, chain: ChainReader) -> Self | None:
-        """Return the part that is on a chain: all, less after a reorganisation, or None."""
+        """Return the segment, trimmed after a reorganisation to blocks that are on `chain`, or None if none remains."""
         for number, (height, block_hash) in enumerate(self.anchors):
             if chain.block_hash(height) == block_hash:
                 if number == 0:
@@ -77,7 +77,7 @@ class Segment:
         return None
 
     def nearest(self, wanted: Sequence[Wanted], limit: int) -> list[Near]:
-        """Return at least the `limit` nearest images, where there are so many; an image may come more than once."""
+        """Return matches that include the `limit` nearest images. An image may appear more than once."""
         found: list[tuple[int, int, int]] = []
         scanned: list[int] = []
         for number, item in enumerate(wanted):

@@ -1,9 +1,8 @@
-"""Look-ups over the active chain: by height, statement, batch, pixels, file, look and reference.
+"""Indexes the active chain by height, statement id, batch, image hash and reference, and reads those indexes.
 
-Owns the index tables of the store: which rows a block adds when it is connected (and loses when it
-is disconnected), and the reads over them. Rows are functions of the block alone, so disconnecting
-derives the same rows again and deletes them; the hashes of records are kept as sorted runs (`store.record_runs`).
-No rule of validity reads these tables.
+A block's index rows depend only on the block, so disconnecting it derives the same rows again and deletes
+them. Pixel and file hashes are kept separately, as sorted runs (`store.record_runs`). `ChainReader` is the
+entry point for queries.
 """
 
 from __future__ import annotations
@@ -30,13 +29,13 @@ from .pruned_body import PrunedBody, Row
 
 HEADER_FLAG_INVALID = 1
 HEADER_FLAG_BODY = 2
-"""Flags in the last byte of a header row: the block broke a rule; its body is stored."""
+"""Flags in the last byte of a stored header: 1 if the block is invalid, 2 if its body is stored."""
 
 TIP_KEY = b"tip"
 BODY_DECODE_BYTES_MAX = 1 << 27
-"""Bound for reading a stored body back; every genesis limit is below it."""
+"""Largest stored body that is decoded. No genesis allows bodies this large."""
 BODIES_KEPT = 4
-"""Of the bodies that a reader decoded, those asked for last: one answer needs the same block again and again."""
+"""Number of decoded bodies that a `ChainReader` caches, since one request often reads a block repeatedly."""
 
 _PLACE = struct.Struct(">QI")
 _RECORD_PLACE = struct.Struct(">QII")
@@ -45,7 +44,7 @@ _HASH_BYTES = 32
 
 @dataclass(frozen=True, slots=True, order=True)
 class Place:
-    """Where a statement stands on the active chain."""
+    """The position of a statement on the active chain: block height and index in the block."""
 
     height: int
     index: int
@@ -62,7 +61,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True, order=True)
 class RecordPlace:
-    """Where a record stands on the active chain."""
+    """The position of a record on the active chain: block height, statement index and record index."""
 
     height: int
     statement: int
@@ -75,7 +74,7 @@ class RecordPlace:
 
     @property
     def place(self) -> Place:
-        """The statement that holds the record."""
+        """The position of the batch statement that contains the record."""
         return Place(self.height, self.statement)
 
 
@@ -86,7 +85,7 @@ def _unpack(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
 
 
 def block_rows(height: int, block_hash: bytes, checked: Sequence[Checked]) -> Iterator[Row]:
-    """Yield every index row of a block as (table, key, value), those of its records' hashes apart."""
+    """Yield a block's index rows as (table, key, value), except those of the record index."""
     yield Table.ACTIVE, height_key(height), block_hash
     for index, item in enumerate(checked):
         place = Place(height, index).encode()
@@ -115,7 +114,7 @@ def placed_records(checked: Sequence[Checked]) -> tuple[PlacedRecords, ...]:
 
 
 def payload_rows(height: int, block_hash: bytes, checked: Sequence[Checked]) -> Iterator[Row]:
-    """Yield the rows that only the payloads of batches tell: looks, and the hashes of records one by one."""
+    """Yield the index rows that cannot be rebuilt after pruning: the perceptual, pixel and file hashes of batches."""
     yield from (row for row in block_rows(height, block_hash, checked) if row[0] == Table.LOOKS)
     batches = placed_records(checked)
     for table, column in RUN_TABLES:
@@ -123,7 +122,7 @@ def payload_rows(height: int, block_hash: bytes, checked: Sequence[Checked]) -> 
 
 
 def references(item: Checked) -> tuple[bytes, ...]:
-    """Return the statement ids that a statement names, each once."""
+    """Return the distinct ids of the statements that this statement references."""
     payload, batch = item.payload, item.statement.header.batch
     named: tuple[bytes, ...] = ()
     if isinstance(payload, Stage):
@@ -140,19 +139,19 @@ def references(item: Checked) -> tuple[bytes, ...]:
 
 
 def batch_references(batch: BatchHeader) -> tuple[bytes, ...]:
-    """Return the stages that a batch names."""
+    """Return the ids of the model, clustering and filter stages that a batch references."""
     named = (item for item in (batch.model, batch.clustering, batch.filter) if item != ABSENT)
     return tuple(dict.fromkeys(named))
 
 
 def write_index(writer: Writer, height: int, block_hash: bytes, checked: Sequence[Checked]) -> None:
-    """Add what the indexes say of a connected block."""
+    """Add a newly connected block to the indexes."""
     write_rows(writer, block_rows(height, block_hash, checked))
     add_block(writer, height, placed_records(checked))
 
 
 def write_rows(writer: Writer, rows: Iterable[Row]) -> None:
-    """Add rows of any tables."""
+    """Write (table, key, value) rows, grouped by table and sorted for speed."""
     by_table: dict[str, list[tuple[bytes, bytes]]] = {}
     for table, key, value in rows:
         by_table.setdefault(table, []).append((key, value))
@@ -161,7 +160,7 @@ def write_rows(writer: Writer, rows: Iterable[Row]) -> None:
 
 
 def delete_index(writer: Writer, height: int, block_hash: bytes, checked: Sequence[Checked]) -> None:
-    """Remove what the indexes say of the block at the tip; raises StoreError when it is not there."""
+    """Remove the tip block from the indexes. Raises StoreError if its records are not indexed."""
     for table, key, _ in block_rows(height, block_hash, checked):
         writer.delete(table, key)
     if placed_records(checked):
@@ -169,25 +168,25 @@ def delete_index(writer: Writer, height: int, block_hash: bytes, checked: Sequen
 
 
 def picked(statements: Sequence[Statement | None], place: Place) -> Statement | None:
-    """Return the statement at a place, of all those of its block; raises RowDamaged when there are fewer."""
+    """Return the statement at `place` from its block's `statements`. Raises RowDamaged if the index is too high."""
     if place.index >= len(statements):
         raise RowDamaged(f"statement {place.index} of block {place.height}", f"{len(statements)} statements")
     return statements[place.index]
 
 
 class ChainReader:
-    """The active chain as it stands in one snapshot of the store."""
+    """Answers queries about the active chain from one snapshot of the store."""
 
     def __init__(
         self, reader: Reader, filters: RunFilters | None = None, erasures: ErasureIndex | None = None
     ) -> None:
-        """Read through ``reader``, which must stay open; ``filters`` are those of the chain, which spare look-ups most runs."""
+        """`reader` must stay open. `filters` and `erasures` are the chain's shared caches, which speed up queries."""
         self.reader = reader
         self._filters = filters or RunFilters(bytes_max=0)
         self._erasures = erasures
         self._tip_hash: bytes | None = None
         self._kept: dict[bytes, Body | tuple[Statement | None, ...]] = {}
-        """By block hash: bodies, and what is left of pruned ones."""
+        """Cache of decoded bodies, or of the remaining statements of pruned ones, by block hash."""
 
     def tip_hash(self) -> bytes:
         """Return the hash of the snapshot's tip."""
@@ -200,12 +199,12 @@ class ChainReader:
         return self.reader.get(Table.ACTIVE, height_key(height))
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return a stored header with its seal."""
+        """Return a stored header with its producer's signature, or None."""
         row = self.reader.get(Table.HEADERS, block_hash)
         return None if row is None else SealedHeader.decode(row[:-1])
 
     def sealed_rows(self, hashes: Iterable[bytes]) -> Iterator[bytes]:
-        """Yield encoded headers with their seals, up to the first that is not stored."""
+        """Yield the encoded, signed headers of these blocks, stopping at the first that is not stored."""
         for block_hash in hashes:
             row = self.reader.get(Table.HEADERS, block_hash)
             if row is None:
@@ -213,7 +212,7 @@ class ChainReader:
             yield row[:-1]
 
     def body(self, block_hash: bytes) -> Body | None:
-        """Return a stored body; None when it is not here (or pruned)."""
+        """Return a block's body, or None if it is not stored or was pruned."""
         kept = self._kept.pop(block_hash, None)
         if kept is not None:
             self._kept[block_hash] = kept
@@ -231,15 +230,15 @@ class ChainReader:
         self._kept[block_hash] = held
 
     def place_of(self, statement: bytes) -> Place | None:
-        """Return where a statement id stands on the active chain."""
+        """Return the position of a statement id on the active chain, or None."""
         data = self.reader.get(Table.STATEMENTS, statement)
         return None if data is None else Place.decode(data)
 
     def statements_at(self, height: int) -> tuple[Statement | None, ...]:
-        """Return the statements of a block of the chain in order, None for each whose payload was pruned.
+        """Return the statements of the active block at `height`, with None for each pruned batch.
 
         Raises:
-            StoreDamaged, RowDamaged: the block is not as it was written.
+            StoreDamaged, RowDamaged: the block is missing or damaged.
         """
         block_hash = self.block_hash(height)
         if block_hash is None:
@@ -260,7 +259,10 @@ class ChainReader:
         return PrunedBody.decode(row)
 
     def batches_at(self, height: int) -> Iterator[tuple[Place, BatchHeader, Records | None]]:
-        """Yield the batches of a block of the chain, without records where they were pruned; raises as `statements_at`."""
+        """Yield the position, header and records of each batch in an active block. Pruned records are None.
+
+        Raises the same errors as `statements_at`.
+        """
         for index, statement in enumerate(self.statements_at(height)):
             if statement is not None and statement.header.batch is not None:
                 records = ImageBatch.decode(statement.payload).records
@@ -282,7 +284,7 @@ class ChainReader:
         return found.id, found.header
 
     def erasures_of(self, batch: bytes) -> dict[int | None, SignedErasure]:
-        """Return the erasure requests about a batch by record; None stands for all records."""
+        """Return a batch's erasure requests by record index. The key None means the whole batch."""
         self._erasures = self._erasures or ErasureIndex()
         return self._erasures.of_batch(self, batch)
 
@@ -299,15 +301,15 @@ class ChainReader:
         return tuple(value for _, value in rows)
 
     def batch_places(self) -> Iterator[Place]:
-        """Yield the places of all batches, in no order."""
+        """Yield the positions of all batches, in no particular order."""
         return (Place.decode(key[2 * _HASH_BYTES :]) for key, _ in self.reader.scan(Table.BATCHES))
 
     def claims_of_pixels(self, pixel_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
-        """Return every registration of a pixel hash, oldest first."""
+        """Return the positions of up to `limit` records with this pixel hash, oldest first."""
         return self._record_places(Table.PIXEL_RUNS, pixel_hash, limit)
 
     def claims_of_file(self, file_hash: bytes, *, limit: int) -> tuple[RecordPlace, ...]:
-        """Return every registration of a file hash, oldest first."""
+        """Return the positions of up to `limit` records with this file hash, oldest first."""
         return self._record_places(Table.FILE_RUNS, file_hash, limit)
 
     def _record_places(self, table: Table, digest: bytes, limit: int) -> tuple[RecordPlace, ...]:
@@ -316,11 +318,11 @@ class ChainReader:
         return tuple(RecordPlace.decode(place) for place in found)
 
     def looks(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
-        """Yield (place, perceptual column) of every batch that has one, oldest first, from a block on."""
+        """Yield the position and concatenated perceptual hashes of each batch with any, from `first_height` up."""
         rows = self.reader.scan(Table.LOOKS, start=height_key(first_height))
         return ((Place.decode(key), column) for key, column in rows)
 
     def naming(self, statement: bytes, kind: Kind) -> Iterator[Place]:
-        """Yield the places of the statements of a kind that name a statement, oldest first."""
+        """Yield the positions of the statements of `kind` that reference the given statement id, oldest first."""
         rows = self.reader.scan(Table.REFERENCES, start=statement, stop=prefix_stop(statement))
         return (Place.decode(key[_HASH_BYTES:]) for key, value in rows if value[0] == kind)

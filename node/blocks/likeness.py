@@ -1,7 +1,4 @@
-"""The linear search by perceptual hash, for the hashes that `hash_index` has no tables of.
-
-How near a hash must be is for the caller to say.
-"""
+"""Searches perceptual hashes linearly by Hamming distance, for the hashes that `hash_index` has no tables for."""
 
 from __future__ import annotations
 
@@ -20,14 +17,14 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 HASHES_AT_ONCE: Final = 16_384
-"""They fit into a processor's cache. Small batches are put together, since each comparison has its cost."""
+"""Number of hashes compared at a time, chosen to fit the CPU cache. Small batches are combined to cut overhead."""
 
 _WORDS: Final = HASH_BYTES // 8
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """A perceptual hash that is looked for, and how many bits may differ."""
+    """A search query: a perceptual hash (`look`) and the number of bits that may differ."""
 
     look: bytes
     max_distance: int
@@ -35,12 +32,12 @@ class Wanted:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Near:
-    """A registered image; the nearest comes first, and of equally near ones the oldest."""
+    """A registered image that matches a query. Matches sort by distance, then oldest first."""
 
     distance: int
     place: RecordPlace
     wanted: int
-    """Which of the hashes it is near to."""
+    """Index of the query hash that the image matched."""
 
 
 def find_near(
@@ -50,7 +47,10 @@ def find_near(
     limit: int,
     scanned_max: int | None = None,
 ) -> tuple[list[Near], int, bool]:
-    """Return the nearest images, each once, how many were compared, and whether those were all."""
+    """Scan batches' perceptual hashes for the `limit` nearest images.
+
+    Returns the matches, the number of hashes compared, and False if `scanned_max` ended the scan early.
+    """
     best: list[Near] = []
     scanned, is_complete = 0, True
     held: list[tuple[Place, bytes]] = []
@@ -70,8 +70,8 @@ def find_near(
 
 
 def scan(hashes: NDArray[np.uint64], wanted: Sequence[Wanted], limit: int) -> list[tuple[int, int, int]]:
-    """Return distance, row and the number of the wanted hash for the nearest of some hashes, of shape (n, 4)."""
-    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+    """Return (distance, row, query index) for the `limit` nearest of `hashes`, an array of shape (n, 4)."""
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     best: list[tuple[int, int, int]] = []
     for start in range(0, len(hashes), HASHES_AT_ONCE):
@@ -84,8 +84,8 @@ def scan(hashes: NDArray[np.uint64], wanted: Sequence[Wanted], limit: int) -> li
 
 
 def _near(held: Sequence[tuple[Place, bytes]], wanted: Sequence[Wanted], limit: int) -> Iterator[Near]:
-    """Yield the nearest images of some columns."""
-    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+    """Yield the `limit` nearest images among the perceptual hashes of the given batches."""
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
     ends = list(accumulate(len(column) // HASH_BYTES for _, column in held))
@@ -98,15 +98,15 @@ def _near(held: Sequence[tuple[Place, bytes]], wanted: Sequence[Wanted], limit: 
 def _compare(
     hashes: NDArray[np.uint64], wanted: Sequence[Wanted]
 ) -> tuple[NDArray[np.uint16], NDArray[np.int16]]:
-    """Return each hash's least distance, and the number of the wanted hash that is so near; -1 for none."""
-    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+    """Return each hash's distance to its closest matching query, and that query's index (-1 if none matches)."""
+    import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     words = np.ascontiguousarray(hashes.T)
     least = np.full(len(hashes), 8 * HASH_BYTES + 1, dtype=np.uint16)
     nearest = np.full(len(hashes), -1, dtype=np.int16)
     for number, item in enumerate(wanted):
         apart = np.bitwise_count(words ^ np.frombuffer(item.look, dtype=np.uint64)[:, None])
-        # Two times 64 bits fit into a byte, four times do not.
+        # A count of up to 128 bits fits into a byte, but 256 does not.
         distances = np.add(apart[0] + apart[1], apart[2] + apart[3], dtype=np.uint16)
         near = np.flatnonzero(distances <= item.max_distance)
         near = near[distances[near] < least[near]]

@@ -1,8 +1,8 @@
-"""An exact search among many perceptual hashes that reads a few in a hundred of them.
+"""Searches many perceptual hashes exactly by Hamming distance, while reading only a few percent of them.
 
-Multi-index hashing (Norouzi, Punjani and Fleet, "Fast Search in Hamming Space with Multi-Index Hashing", 2012): each hash
-is cut into 12 keys, with a table for each. Two hashes that differ in at most 48 bits differ in at most 4 bits of some key,
-so probing the buckets around each key misses nothing.
+This is multi-index hashing (Norouzi, Punjani and Fleet, "Fast Search in Hamming Space with Multi-Index
+Hashing", 2012). Each hash is cut into 12 keys, with a table for each. Two hashes that differ in at most 48
+bits differ in at most 4 bits of some key, so probing the buckets around each key misses nothing.
 """
 
 from __future__ import annotations
@@ -14,29 +14,29 @@ import numpy as np
 from numpy.typing import NDArray
 
 Hashes = NDArray[np.uint64]
-"""Of shape (n, 4)."""
+"""256-bit perceptual hashes, as an array of shape (n, 4)."""
 
 KEYS_PER_WORD: Final = 3
 TABLES: Final = 4 * KEYS_PER_WORD
 KEY_BITS_MAX: Final = 21
 KEY_RADIUS_MAX: Final = 5
-"""Wider searches would probe more buckets than a scan reads hashes."""
+"""Largest Hamming radius probed around a key. Beyond it, a linear scan is cheaper."""
 
 HASHES_PER_CANDIDATE: Final = 8
-"""A scan reads about so many hashes in the time that one candidate takes."""
+"""Cost of checking one candidate from the tables, in hashes that a linear scan reads in the same time."""
 
 CANDIDATES_AT_ONCE: Final = 16_384
 
 
 class MultiIndex:
-    """Tables over hashes that do not change. They take 48 bytes a hash, and up to 100 MB for their buckets."""
+    """Look-up tables over a fixed array of hashes. They take 48 bytes per hash, plus up to 100 MB for buckets."""
 
     def __init__(self, hashes: Hashes) -> None:
         self._hashes = hashes
         count = len(hashes)
         self._bits = min(KEY_BITS_MAX, max(1, count.bit_length() - 1))
         self._rows = np.empty((TABLES, count), np.uint32)
-        """Of each table, the rows in the order of their keys."""
+        """For each table, the row numbers of the hashes, sorted by key."""
         self._starts = np.zeros((TABLES, (1 << self._bits) + 1), np.uint32)
         """Where each bucket starts in `_rows`, flattened."""
         for table in range(TABLES):
@@ -59,7 +59,10 @@ class MultiIndex:
         return keys.view(np.int64)
 
     def within(self, look: bytes, max_distance: int) -> tuple[NDArray[np.uint32], NDArray[np.uint32]] | None:
-        """Return the rows within a distance, some more than once, and their distances; None when a scan is faster."""
+        """Return the rows within `max_distance` of the perceptual hash `look`, and their distances.
+
+        Rows may repeat. Returns None if a linear scan would be faster.
+        """
         if max_distance // TABLES > KEY_RADIUS_MAX:
             return None
         wanted = np.frombuffer(look, np.uint64).reshape(1, 4)
@@ -85,7 +88,8 @@ class MultiIndex:
         for start in range(0, len(rows), CANDIDATES_AT_ONCE):
             hashes = self._hashes.take(rows[start : start + CANDIDATES_AT_ONCE], axis=0)
             hashes ^= repeated[: len(hashes)]
-            # The product adds four bytes in the highest. A candidate shares bits of a key, so the sum is below 256.
+            # The multiplication sums four bytes into the top one. A candidate shares key bits, so the sum is
+            # below 256.
             counts = np.bitwise_count(hashes).view(np.uint32)[:, 0]
             distances[start : start + len(hashes)] = (counts * np.uint32(0x01010101)) >> 24
         return distances
@@ -93,5 +97,5 @@ class MultiIndex:
 
 @cache
 def _flips(bits: int, radius: int) -> NDArray[np.intp]:
-    """Return all numbers of so many bits in which at most `radius` are set."""
+    """Return all `bits`-bit integers that have at most `radius` bits set."""
     return np.flatnonzero(np.bitwise_count(np.arange(1 << bits, dtype=np.uint32)).astype(np.int8) <= radius)

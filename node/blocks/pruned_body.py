@@ -1,8 +1,8 @@
-"""What is kept of a body that was dropped: its statements without the records of batches.
+"""Defines the stored form of a pruned block body: its statements without the payloads of batches.
 
-Owns that row and the sum over index rows that can no longer be derived from a body. What is kept still has
-the body root that the block's header commits to, so who signed what, and when, stays provable; stages,
-retractions and attestations are kept whole, so that no audit overlooks them.
+The remainder still hashes to the header's body root, so it stays provable who signed what, and when. Stages,
+withdrawals and attestations are kept whole, so audits still see them. `RowSum` is a checksum over the index
+rows that can no longer be rebuilt from the body.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from ...consensus.kinds import Kind
 from ...consensus.statement import Statement, StatementHeader
 
 PRUNED_ROWS_KEY: Final = b"pruned-rows"
-"""Key in META: sum of the digests of all index rows of dropped payloads, and how many they are."""
+"""Key in `Table.META` of the `RowSum` over the index rows of all pruned payloads."""
 
 _SUM_BYTES: Final = 32
 _COUNT_BYTES: Final = 8
@@ -33,18 +33,18 @@ Row = tuple[str, bytes, bytes]
 
 @dataclass(frozen=True, slots=True)
 class StatementStub:
-    """A statement; that of a batch without its payload."""
+    """A statement in a pruned block. Batches lose their payload, and other statements stay complete."""
 
     header_bytes: bytes
     signature: bytes
     size_bytes: int
     """Length of the whole encoded statement."""
     payload: bytes | None
-    """None for a batch."""
+    """The statement's payload, or None if it is a batch."""
 
     @classmethod
     def of(cls, statement: Statement) -> StatementStub:
-        """Keep what is kept of a statement."""
+        """Return the pruned form of a statement."""
         kept = None if statement.kind is Kind.IMAGE_BATCH else statement.payload
         return cls(statement.header_bytes, statement.signature, statement.size_bytes, kept)
 
@@ -64,19 +64,19 @@ class StatementStub:
 
     @property
     def leaf(self) -> bytes:
-        """The leaf under the body root."""
+        """The statement's leaf hash in the block's Merkle tree."""
         return sha256(self.header_bytes + self.signature)
 
 
 @dataclass(frozen=True, slots=True)
 class PrunedBody:
-    """The stubs of a dropped body, in order."""
+    """A block body after pruning, with one stub for each statement."""
 
     stubs: tuple[StatementStub, ...]
 
     @classmethod
     def of(cls, body: Body) -> PrunedBody:
-        """Keep what is kept of a body."""
+        """Return the pruned form of a body."""
         return cls(tuple(StatementStub.of(item) for item in body.statements))
 
     def root(self) -> bytes:
@@ -108,13 +108,13 @@ def _stub(item: object) -> StatementStub:
 
 @dataclass(frozen=True, slots=True)
 class RowSum:
-    """A sum over a set of rows that does not depend on their order: it finds damage, and stops no forger."""
+    """An order-independent checksum over index rows. It detects accidental damage, but not forgery."""
 
     total: int = 0
     count: int = 0
 
     def add(self, rows: Iterable[Row]) -> RowSum:
-        """Return the sum with more rows in it."""
+        """Return a new checksum that also covers `rows`."""
         total, count = self.total, self.count
         for table, key, value in rows:
             text = b"%d %s %d %s %s" % (len(table), table.encode(), len(key), key, value)

@@ -1,4 +1,4 @@
-"""Who holds a role, read from one snapshot of the chain."""
+"""Lists the keys that have a role, from one snapshot of the chain."""
 
 from __future__ import annotations
 

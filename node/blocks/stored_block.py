@@ -1,7 +1,7 @@
-"""Blocks of a move whose bodies stay in the store, so that a deep reorganisation is followed in bounded memory.
+"""Bounds the memory of a deep reorganisation by leaving most block bodies in the store.
 
-Owns how many bytes of bodies a move keeps at hand. Whoever walks all blocks of a move reads the others one by
-one; whoever only tells of what is new (events, inventory) passes over them.
+Code that needs every block loads those bodies one at a time. Code that only announces new data, such as
+events and inventory, skips them.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Final
 from ...consensus.block import Block, Body, SealedHeader
 
 HELD_BODY_BYTES: Final = 32 * 2**20
-"""Bodies that one move keeps in memory; those of its further blocks are read from the store when asked for."""
+"""Most bytes of bodies that one chain update keeps in memory. Further bodies are loaded on demand."""
 
 ReadBlock = Callable[[bytes], Block]
-"""Returns a stored block by its hash; raises StoreDamaged when it is not there."""
+"""A function that loads a block by hash, and raises StoreDamaged if it is missing."""
 
 
 class StoredBlock(Block):
@@ -24,27 +24,25 @@ class StoredBlock(Block):
     __slots__ = ("_read",)
 
     def __init__(self, sealed: SealedHeader, read: ReadBlock) -> None:
-        """Keep the header and where to read the body."""
         object.__setattr__(self, "sealed", sealed)
         object.__setattr__(self, "_read", read)
 
     @property
     def body(self) -> Body:
-        """Read the body."""
+        """The block's body, loaded from the store on each access."""
         read: ReadBlock = object.__getattribute__(self, "_read")
         return read(self.hash).body
 
 
 class HeldBodies:
-    """Decides which blocks of a move stay whole: those that came first, up to `HELD_BODY_BYTES`."""
+    """Keeps the first `HELD_BODY_BYTES` of a chain update's bodies in memory, and loads later ones on demand."""
 
     def __init__(self, read: ReadBlock) -> None:
-        """Start with nothing held."""
         self._read = read
         self._held = 0
 
     def hold(self, block: Block) -> Block:
-        """Return the block, or what stands for it when its body finds no room."""
+        """Return the block itself if its body fits the memory budget, otherwise a lazy `StoredBlock`."""
         if isinstance(block, StoredBlock):
             return block
         size = block.body.byte_count()
@@ -54,7 +52,7 @@ class HeldBodies:
         return block
 
 
-BodyBudget = HeldBodies  # the name that programs know it by
+BodyBudget = HeldBodies  # released name
 
 
 def whole(blocks: Iterable[Block]) -> Iterator[Block]:

@@ -1,6 +1,7 @@
-"""The statements by which administrators vouched for a block of the active chain, and how many it took.
+"""Reads administrators' checkpoint votes, and changes of the quorum, from the active chain.
 
-Owns where they are found: in the blocks above it, told apart by their undo data, so that few bodies are read.
+The votes for a block are in the blocks above it. Undo data shows which of those contain any, so few bodies
+are read.
 """
 
 from __future__ import annotations
@@ -17,11 +18,11 @@ from ..store.schema import Table, prefix_stop
 from .index import ChainReader
 
 Endorsed = tuple[int, bytes, frozenset[bytes]]
-"""Height and hash of a block, and the administrators who vouched for it."""
+"""Height and hash of a block, and the administrators who voted for it as a checkpoint."""
 
 
 def vouched_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator[Endorsed]:
-    """Yield the blocks that administrators vouched for, ascending by height; only the `newest`, these descending."""
+    """Yield the blocks that have checkpoint votes, lowest first. With `newest`, yield that many, highest first."""
     start = ENDORSEMENTS_PREFIX
     rows = chain.reader.scan(
         Table.PARAMETERS, start=start, stop=prefix_stop(start), reverse=newest is not None, limit=newest
@@ -33,7 +34,10 @@ def vouched_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator
 
 
 def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[tuple[Statement, ...]]:
-    """Yield the votes for a block that each block above it holds, as far as the chain and its undo data go."""
+    """For each active block above `height`, yield its checkpoint votes for the given block.
+
+    Stops at the tip, or at the first block without undo data.
+    """
     entry = endorsement_key(height, block_hash)
     payload = Checkpoint(height=height, block_hash=block_hash).encode()
     for above in count(height + 1):
@@ -41,7 +45,7 @@ def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[
         undo = None if holder is None else chain.reader.get(Table.UNDO, holder)
         if undo is None:
             return
-        if entry not in undo:  # the block changes nothing there, so it holds no vote
+        if entry not in undo:  # the block did not change the tally, so it contains no vote
             yield ()
             continue
         yield tuple(
@@ -52,7 +56,7 @@ def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[
 
 
 def changed_quorums(chain: ChainReader) -> dict[int, int]:
-    """Return each quorum that administrators decided on, by the height of the block from whose state on it holds."""
+    """Return every change of the administrators' quorum, as a map from the height where it took effect."""
     start = proposal_key(b"")
     rows = chain.reader.scan(Table.ROLES, start=start, stop=prefix_stop(start))
     entries = (ProposalEntry.decode(value) for _, value in rows)

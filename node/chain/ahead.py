@@ -1,7 +1,7 @@
-"""The next block on top of blocks that were sealed here and are not written yet.
+"""Builds block templates on top of blocks that this node has mined but not yet written.
 
-A producer that seals alone finds easy blocks faster than a disk takes them. It makes several of them, one on the other, and one
-transaction writes them all. Until then nobody else knows of them.
+At low difficulty, a lone producer finds blocks faster than the disk can commit them. It therefore mines
+several in a row, and one transaction writes them all. Peers learn of these blocks only after that.
 """
 
 from __future__ import annotations
@@ -25,27 +25,32 @@ if TYPE_CHECKING:
     from .state import ChainState
 
 BLOCKS_MAX: Final = 32
-"""Blocks of one line."""
+"""Most blocks that are mined in a row before they are written."""
 STATEMENTS_MAX: Final = 128
-"""Statements of one line: they are chosen while a sealed block waits. Networks with larger blocks have no lines."""
+"""Most statements in a series of unwritten blocks, because a mined block waits while they are selected.
+
+Networks with larger blocks write each block at once.
+"""
 
 
 class Ahead:
-    """A line of sealed blocks on the store's tip; for whoever has the turn to change the chain."""
+    """Tracks mined but unwritten blocks above the store's tip. The caller must hold the chain's write lock."""
 
     def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
-        """Start without a line."""
         self._chain = chain
         self._mempool = mempool
         self._tip = self._last = chain.tree.tip
-        """The store's tip, and the end of the line on it."""
+        """The store's tip, and the last unwritten block above it."""
         self._changes: list[Overlay] = []
-        """What each block of the line changes in the state."""
+        """The state changes of each unwritten block."""
         self._waiting: Sequence[Statement] = ()
-        """For the blocks that follow, in order."""
+        """Statements selected for the following blocks, in order."""
 
     def template(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Return the block after `before`, which was sealed; None when the line has to be written first."""
+        """Return the template that follows `before`, which was just mined with the header `sealed`.
+
+        Returns None if the unwritten blocks must be written first.
+        """
         chain = self._chain
         blocks = min(BLOCKS_MAX, STATEMENTS_MAX // chain.params.max_statements)
         if before.changes is None or blocks < 2:
@@ -77,7 +82,7 @@ class Ahead:
         version = schedule.version_at(height)
         earliest = earliest_time(base.context, base.params, producer=producer, version=version)
         chosen = self._take_statements()
-        # The first block of version 2 commits to all records before it, those of the line too.
+        # The first block of version 2 commits to all earlier records, including those of unwritten blocks.
         begins = version != schedule.version_at(height - 1)
         if begins or earliest is None or earliest > now_ms or not chosen:
             return None
@@ -86,11 +91,11 @@ class Ahead:
                 base, chosen, producer=producer, now_ms=now_ms, verified=self._mempool.pool.checked
             )
         except (MissingNode, ConsensusError):
-            return None  # it commits to records of the line, which are read in the store, or the key may not seal it
+            return None  # the block commits to records that are not stored yet, or the key may not sign it
         return template if template.body.statements else None
 
     def _take_statements(self) -> Sequence[Statement]:
-        """Take as many of those that wait as a block may hold."""
+        """Remove and return as many of the selected statements as fit into one block."""
         params, sizes = self._chain.params, Counter[bytes]()
         count = 0
         for statement in self._waiting[: params.max_statements]:

@@ -1,6 +1,7 @@
-"""A change of the chain without an event loop: its heavy work is done here and now.
+"""Runs the chain's coroutines synchronously, for callers that have no event loop.
 
-Owns the one way to run such a change outside a loop. `ChainRunner` runs the same change with a thread of its own.
+`ChainState.advance_with` is a coroutine so that `ChainRunner` can move its slow steps to a thread. With
+`run_here` those steps run inline and the coroutine never suspends.
 """
 
 from __future__ import annotations
@@ -12,20 +13,20 @@ T = TypeVar("T")
 
 
 class RunWork(Protocol):
-    """Does work that touches only the store, in whichever thread, while nothing else changes the chain."""
+    """Runs a function that uses only the store, in any thread, while nothing else changes the chain."""
 
     async def __call__(self, work: Callable[[], T], /) -> T:
-        """Return what the work returned."""
+        """Run `work` and return its result."""
         ...
 
 
 async def run_here(work: Callable[[], T], /) -> T:
-    """Do the work in this thread."""
+    """Call `work` in the current thread."""
     return work()
 
 
 def at_once(change: Coroutine[Any, Any, T]) -> T:
-    """Run a change whose work is done by `run_here` to its end."""
+    """Run a coroutine that never suspends to completion, and return its result."""
     try:
         change.send(None)
     except StopIteration as ended:

@@ -1,8 +1,9 @@
-"""Where the administrators' votes call a node that is on another chain.
+"""Decides whether the node must switch to a checkpoint that is on another branch.
 
-A quorum can meet in the half of a parted network that has less work; the others would hold on to a chain that is never
-to be final. So a node goes once to the block that a quorum vouched for, whatever the work. It does not leave a block for
-which a quorum vouched before, nor go deeper than its operator allows: then it stays, and the operator is told.
+During a network partition, a quorum of administrators may vote on the side with less work. The other side's
+chain could then never become final. A node therefore switches to the block that a quorum voted for,
+regardless of work. It refuses, and alerts the operator, if the switch would undo an earlier checkpoint or
+exceed `max_reorg`.
 """
 
 from __future__ import annotations
@@ -14,22 +15,25 @@ from .votes import BlockPlace
 
 
 class Calling:
-    """Answers for one tree, and remembers the last answer, since it is asked for at every message."""
+    """Evaluates the switch to a checkpoint, and caches the result because every peer message asks for it."""
 
     def __init__(self, tree: BlockTree, max_reorg: int) -> None:
-        """`max_reorg`: the operator's limit."""
+        """`max_reorg` is the deepest reorganisation that the operator allows, in blocks."""
         self._tree = tree
         self._max_reorg = max_reorg
         self._last: tuple[object, Call | None] = (None, None)
 
     def look(self, final: BlockPlace | None, lowest_fork: int) -> Call | None:
-        """Return the call to the `final` block, None when there is none; forks below `lowest_fork` are refused."""
+        """Return the switch needed to reach the checkpoint `final`, or None if none is needed.
+
+        The switch is marked as refused if it would fork below the height `lowest_fork`.
+        """
         if final is None:
             return None
         height, block_hash = final
         node, tip = self._tree.get(block_hash), self._tree.tip
         if node is None:
-            # Above the tip it is most likely on this chain, and comes by itself.
+            # An unknown block above the tip is probably on this chain, and will arrive through normal sync.
             is_away = height <= tip.height
             return Call(block_hash=block_hash, node=None, is_away=True, is_refused=False) if is_away else None
         if node.invalid or self._tree.is_active(node):
@@ -49,18 +53,21 @@ class Calling:
         return Call(block_hash=node.hash, node=node, is_away=is_away, is_refused=is_refused)
 
     def refused(self, final: BlockPlace | None, lowest_fork: int) -> tuple[HeaderNode, ...]:
-        """Return the final block if this node does not go there."""
+        """Return the checkpoint's header if the node refuses to switch to it, otherwise an empty tuple."""
         call = self.look(final, lowest_fork)
         return () if call is None or call.node is None or not call.is_refused else (call.node,)
 
     def held(self, final: BlockPlace | None) -> int:
-        """Return the height of the final block while it is on the active chain, else 0."""
+        """Return the height of the checkpoint `final` if it is on the active chain, otherwise 0."""
         node = None if final is None else self._tree.get(final[1])
         return 0 if node is None or not self._tree.is_active(node) else node.height
 
 
 def best_end(node: HeaderNode | None) -> HeaderNode | None:
-    """Return the end of the best whole chain through a block; None while its own is not here as a whole."""
+    """Return the descendant of `node`, or `node` itself, that has the most work and all its bodies.
+
+    Returns None while the body of `node` or of an ancestor is missing.
+    """
     if node is None or not node.linked:
         return None
     ends, waiting = [node], [node]

@@ -1,7 +1,7 @@
-"""Tell the operator when the blocks of others come from the future: the clock here may be behind.
+"""Warns the operator when peers' blocks are dated in the future, which suggests that the local clock is slow.
 
-Such headers are nobody's fault and only wait, so a node whose clock is wrong would otherwise stay behind its
-network without a word.
+Such headers are deferred, not rejected, so without this warning the node would silently lag behind the
+network.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from ...consensus.params import Params
 
 SAY_EVERY_MS: Final = 60_000
 RECENT_MS: Final = 60_000
-"""How long a block that had to wait counts: behind a clock that is slow, one comes after the other."""
+"""How long a future-dated block is still reported. With a slow clock, the next one arrives within this time."""
 
 _log = logging.getLogger(__name__)
 
 
 class ClockWatch:
-    """Remembers the latest block that has to wait, and says so at most once a minute."""
+    """Tracks blocks that are dated too far in the future, and logs a warning at most once a minute."""
 
     def __init__(self, params: Params) -> None:
         self._limit_ms = params.future_limit_ms
@@ -30,14 +30,14 @@ class ClockWatch:
         self._was_ahead_ms = 0
 
     def ahead_ms(self, now_ms: int) -> int:
-        """Return how far blocks of others are ahead of this machine's clock, 0 when none had to wait lately."""
+        """Return how far peers' blocks are ahead of the local clock, or 0 if none was deferred recently."""
         ahead = self._latest_ms - now_ms
         if ahead > self._limit_ms:
             return ahead
         return self._was_ahead_ms if 0 <= now_ms - self._seen_ms < RECENT_MS else 0
 
     def on_future_header(self, header: Header, *, now_ms: int) -> None:
-        """Take a header that is too far ahead of this machine's clock, and that a producer sealed with its work."""
+        """Record a header that is dated too far in the future. The caller has checked its work and signature."""
         self._latest_ms = max(self._latest_ms, header.time_ms)
         self._seen_ms, self._was_ahead_ms = now_ms, header.time_ms - now_ms
         if self._said_ms is not None and 0 <= now_ms - self._said_ms < SAY_EVERY_MS:

@@ -1,7 +1,7 @@
-"""What one plan does to the store: its blocks are validated and written, or nothing is.
+"""Applies a reorganisation plan to the store: disconnects blocks, then validates and connects the new ones.
 
-Owns a plan's share of one write transaction, and how much of a long plan that is. It changes no tree, so it may run in
-another thread.
+Everything happens in one write transaction, and a very large plan is cut short and continued in the next. The
+header tree is not changed, so this can run in a worker thread.
 """
 
 from __future__ import annotations
@@ -28,31 +28,33 @@ from .update import Executed, InvalidBlock
 from .votes import BlockPlace, votes_among
 
 STEP_BODY_BYTES: Final = 64 * 2**20
-"""Bodies after which a plan is continued in another transaction: one holds all that it changes in memory. Four of the
-largest blocks fit."""
+"""Bytes of block bodies after which a plan continues in a new transaction.
+
+A transaction keeps all its changes in memory, so its size must be bounded. Four of the largest blocks fit.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Execution:
-    """A plan's blocks on their way into the store, under the rules of one network."""
+    """Validates and writes the blocks of a reorganisation plan inside one store transaction."""
 
     params: Params
     network_id: bytes
     versions: Collection[int]
     """Protocol versions that this software knows."""
     checkpoint_height: int
-    """Of the highest checkpoint so far."""
+    """Height of the highest checkpoint so far."""
     final: BlockPlace | None
-    """The highest block that a quorum of administrators vouched for, on whichever chain."""
+    """The highest block that a quorum of administrators voted for, on any branch."""
     waiting: Mapping[bytes, Block]
-    """Blocks whose bodies are in memory alone."""
+    """Blocks that are in memory and not yet in the store, by hash."""
     stored: ReadBlock
     verified: Verified
     trees: RunTrees
-    """Over the records of the chain."""
+    """Cache of the Merkle trees over the record index, whose roots blocks commit to."""
 
     def write(self, writer: Writer, plan: ReorgPlan) -> Executed:
-        """Disconnect and connect the plan's blocks, or of a very large plan the first ones.
+        """Disconnect and connect the plan's blocks, stopping early after `STEP_BODY_BYTES` of bodies.
 
         Raises:
             InvalidBlock: a block broke a rule, and the transaction has to be aborted.
@@ -94,7 +96,7 @@ class Execution:
         )
 
     def _connect(self, writer: Writer, node: HeaderNode, votes: list[Statement]) -> Block:
-        """Connect one block, and add its checkpoints to `votes`."""
+        """Validate and connect one block, and append its checkpoint votes to `votes`."""
         waiting = self.waiting.get(node.hash)
         block = waiting or stored_block(writer, node.hash)
         try:

@@ -1,7 +1,8 @@
-"""Building the header tree from a store: the end of the active chain by height, then the side chains.
+"""Rebuilds the header tree from the store at start-up: the recent active chain first, then side branches.
 
-Owns which rows make up the tree and what is checked of them on the way: each one's hash, link and height. Work and seals were checked before the rows were written, and `facechain db verify` checks them again. Rows
-become nodes without the objects in between, since this is most of a node's start.
+Each header's hash, parent link and height are checked. Work and signatures were checked before the header was
+stored, and `facechain db verify` checks them again. This takes most of a node's start-up time, so tree nodes
+are built directly from the stored bytes.
 """
 
 from __future__ import annotations
@@ -21,24 +22,25 @@ from .past_headers import HEADERS_KEPT, Mark, due_marks, newest_mark
 from .self_check import StoreUnsound, sound
 
 LOADED_AT_ONCE: Final = 16_384
-"""Headers after which those that are too old are let go again."""
+"""Number of headers loaded between two evictions of old headers from memory."""
 HEIGHT_BYTES: Final = slice(4, 12)
-"""Where a header has its height."""
+"""Position of the height in an encoded header."""
 ROW_BYTES: Final = SEALED_HEADER_BYTES + 1
 FLAGS: Final = frozenset({0, HEADER_FLAG_INVALID, HEADER_FLAG_BODY})
-"""Every header row is one of: body not here, refused, body here (or dropped by pruning)."""
+"""Valid flags of a stored header: body missing, block invalid, body stored (or pruned)."""
 
 
 def load_headers(
     reader: Reader, tree: BlockTree, past: Past | None = None, *, keep: int = HEADERS_KEPT
 ) -> list[Mark]:
-    """Add the newest stored headers to a tree that holds block 0 alone, and make the stored chain its active one.
+    """Load the stored headers into a tree that contains only block 0, and set its tip.
 
-    With a `past` to read the others from, about the `keep` newest blocks of the active chain are held, and the branches
-    that leave it there; without one, all are. Returns the marks (`past_headers`) that a long chain lacks.
+    If `past` is given, it serves older headers, and only about the `keep` newest active blocks and the
+    branches that fork from them stay in memory. Returns the chainwork rows (see `past_headers`) that the
+    store lacks.
 
     Raises:
-        StoreUnsound: a row is not as it was written, or the active rows are not one chain.
+        StoreUnsound: a row is damaged, or the active rows do not form one chain.
     """
     marks = _load_active(reader, tree, past, keep)
     if reader.count(Table.HEADERS) > len(tree.active):
@@ -93,7 +95,7 @@ def _child_of(node: HeaderNode) -> str:
 
 
 def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int]) -> bytes:
-    """Return the 160 bytes of a header row whose hash and flags are right."""
+    """Check the hash and flags of a stored header row, and return its 160 header bytes."""
     header = (row or b"")[:HEADER_BYTES]
     if row is None or len(row) != ROW_BYTES or row[-1] not in flags or sha256(header) != block_hash:
         got = "nothing" if row is None else f"hash {sha256(header).hex()} and flags {row[-1:].hex()}"
@@ -104,10 +106,9 @@ def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int])
 
 
 def _load_branches(reader: Reader, tree: BlockTree) -> None:
-    """Add the headers off the active chain in order of height, since a parent must come first.
+    """Load the headers of side branches in order of height, so that parents come first.
 
-    A row whose parent is not stored (a crash came between a child and its parent) is passed over: peers
-    send both again.
+    A header whose parent was lost in a crash is skipped, and peers will send both again.
     """
     rows = []
     lowest = height_key(tree.active.first)

@@ -1,7 +1,7 @@
-"""Statements from peers on their way into the mempool, in whatever order they come.
+"""Adds statements relayed by peers to the mempool, in whatever order they arrive.
 
-Owns the orphans: what is refused only because another statement is not here yet is kept and tried again
-after that one. It is synchronous and belongs to the thread that writes the chain.
+A statement that depends on one that has not arrived is kept as an orphan and retried later. The code is
+synchronous and runs in the chain's writer thread.
 """
 
 from __future__ import annotations
@@ -19,24 +19,27 @@ from .orphans import Orphans
 from .state import ChainState
 
 Relayed = tuple[Statement, RuleViolation | MempoolRefusal | None]
-"""A statement and why it was refused; None when it is new in the mempool."""
+"""A relayed statement with the reason for its rejection, or with None if the mempool accepted it."""
 
 
 class Intake:
-    """Takes statements from peers into the mempool, and keeps those that came too early."""
+    """Adds statements from peers to the mempool, and keeps as orphans those whose dependencies are missing."""
 
     def __init__(self, chain: ChainState, mempool: DurableMempool) -> None:
-        """Fill ``mempool``, which stands on the tip of ``chain``."""
+        """`mempool` must be up to date with the tip of `chain`."""
         self._chain = chain
         self._mempool = mempool
         self.orphans = Orphans()
 
     def find(self, leaf: bytes) -> Statement | None:
-        """Return a statement that is in the mempool or waits for another one. Any thread may ask."""
+        """Return a statement from the mempool or the orphans by its leaf hash. Safe to call from any thread."""
         return self._mempool.pool.get(leaf) or self.orphans.get(leaf)
 
     def relay(self, statements: Iterable[Statement]) -> list[Relayed]:
-        """Take statements and whatever waited for them; one that was here already is left out."""
+        """Add statements, and the orphans that depended on them, to the mempool.
+
+        Returns the outcome for each statement that was not already in the mempool.
+        """
         results: list[Relayed] = []
         waiting = list(reversed(list(statements)))
         pool = self._mempool.pool
@@ -55,7 +58,7 @@ class Intake:
         return results
 
     def _keep(self, statement: Statement, error: RuleViolation | MempoolRefusal, tip: Tip) -> None:
-        """Keep a statement that another one on its way may make good, if its author may speak at all."""
+        """Keep a rejected statement as an orphan if a missing statement could make it valid."""
         if isinstance(error, SequenceGap):
             near = error.got - error.expected <= self._mempool.pool.limits.author_statements
             if near and self._may_be_said(statement, tip):
@@ -64,7 +67,7 @@ class Intake:
             self.orphans.keep(statement, references(Checked(statement, statement.decode_payload())))
 
     def _may_be_said(self, statement: Statement, tip: Tip) -> bool:
-        """Tell whether the author has a role and signed this: whatever else it breaks is seen later."""
+        """Return whether the statement is well formed and signed by a key with a role. Other rules come later."""
         if not tip.state.roles_at(statement.author, tip.height + 1):
             return False
         try:

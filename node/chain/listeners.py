@@ -1,6 +1,6 @@
-"""Who is told of one kind of event, and what happens when a listener fails.
+"""Delivers chain events to subscribed callbacks.
 
-Owns the list and the order of telling. A listener's fault is logged, and is not that of the change it is told of.
+An exception in a callback is logged, and does not affect the change that caused the event.
 """
 
 from __future__ import annotations
@@ -16,47 +16,47 @@ _log = logging.getLogger(__name__)
 
 
 class Listeners(Generic[P]):
-    """Those who follow one kind of event, told on the event loop in the order in which they subscribed."""
+    """The callbacks for one kind of event. They are called on the event loop, in order of subscription."""
 
     def __init__(self, what: str) -> None:
-        """`what` listeners do, for the log."""
+        """`what` describes the callbacks' job, for the log line that is written if one fails."""
         self._what = what
         self._subscribed: list[Callable[P, None]] = []
         self.slot: Callable[P, None] | None = None
-        """One more, told last; see :class:`Slot`."""
+        """One extra callback, set through a :class:`Slot` and called last."""
 
     def subscribe(self, listener: Callable[P, None]) -> None:
         """Call `listener` at every event from now on."""
         self._subscribed.append(listener)
 
     def tell(self, *event: P.args, **more: P.kwargs) -> None:
-        """Tell everybody."""
+        """Call every listener with the event's arguments."""
         for listener in (*self._subscribed, *filter(None, (self.slot,))):
             guarded(partial(listener, *event, **more), self._what)
 
 
 class Slot(Generic[P]):
-    """An attribute that holds one listener, for programs that set it. New code subscribes."""
+    """A descriptor that lets callers set one listener by assignment. New code uses `Listeners.subscribe`."""
 
     def __init__(self, listeners: str) -> None:
-        """`listeners`: the attribute of the same object with the :class:`Listeners`."""
+        """`listeners` is the name of the owner's attribute that contains the :class:`Listeners`."""
         self._listeners = listeners
 
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:
-        """Return the listener that was set, one that does nothing when there is none."""
+        """Return the assigned listener, or a no-op if there is none."""
         found: Listeners[P] = getattr(owner, self._listeners)
         return found.slot or _nobody
 
     def __set__(self, owner: Any, listener: Callable[P, None]) -> None:
-        """Tell `listener` in place of the one that was set before."""
+        """Replace the assigned listener."""
         getattr(owner, self._listeners).slot = listener
 
 
 def guarded(tell: Callable[[], None], what: str) -> None:
-    """Tell a listener, and log its fault."""
+    """Call a listener, and log any exception instead of raising it."""
     try:
         tell()
-    except Exception:  # noqa: BLE001 - whatever a listener does, the change is made
+    except Exception:  # noqa: BLE001 - a failing listener must not fail the change
         _log.exception("%s failed", what)
 
 

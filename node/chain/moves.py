@@ -1,7 +1,7 @@
-"""Moves of the chain that add up: what several plans did, as one.
+"""Combines several consecutive changes of the tip into one `ChainUpdate`.
 
-Owns the sum: a block that went on and came off again (or the other way round) is in neither list. Of a large
-sum, most bodies stay in the store (`stored_block`).
+A block that was connected and then disconnected, or the reverse, cancels out. If there are many blocks, most
+bodies stay in the store (see `stored_block`).
 """
 
 from __future__ import annotations
@@ -17,25 +17,24 @@ from .update import ChainUpdate
 
 @dataclass(slots=True)
 class Moves:
-    """The sum of several moves of the chain."""
+    """Accumulates the blocks that were connected and disconnected over several changes of the tip."""
 
     read: InitVar[ReadBlock]
-    """Reads the bodies that are not kept here."""
+    """Loads a block from the store if its body is not kept in memory."""
     disconnected: dict[bytes, Block] = field(default_factory=dict)
     connected: dict[bytes, Block] = field(default_factory=dict)
     refused: list[tuple[bytes, ConsensusError]] = field(default_factory=list)
     _held: HeldBodies = field(init=False)
 
     def __post_init__(self, read: ReadBlock) -> None:
-        """Start with nothing held."""
         self._held = HeldBodies(read)
 
     def __bool__(self) -> bool:
-        """Tell whether anything is left to follow."""
+        """Return whether any connected or disconnected block remains after cancelling out."""
         return bool(self.disconnected or self.connected)
 
     def add(self, disconnected: Sequence[Block], connected: Sequence[Block]) -> None:
-        """Add one move, its blocks in the order of their heights or the reverse."""
+        """Add one change of the tip. Its blocks may be in ascending or descending order of height."""
         for block in disconnected:
             if self.connected.pop(block.hash, None) is None:
                 self.disconnected[block.hash] = self._held.hold(block)
@@ -44,7 +43,7 @@ class Moves:
                 self.connected[block.hash] = self._held.hold(block)
 
     def update(self) -> ChainUpdate:
-        """Return the sum, oldest block first."""
+        """Return the net change, oldest block first."""
         return ChainUpdate(
             disconnected=_by_height(self.disconnected),
             connected=_by_height(self.connected),

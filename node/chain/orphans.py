@@ -1,7 +1,7 @@
-"""Statements that came before something they need: an earlier one of their author, or one they name.
+"""Keeps statements that arrived before a dependency: the author's previous statement, or one that they reference.
 
-Owns a bounded memory of them by what they wait for, so that statements which take different ways through the
-network heal by themselves. It checks nothing: the caller keeps only what is signed and may be said.
+Statements take different paths through the network, so they can arrive out of order. Nothing is validated
+here: the caller stores only statements that are signed by a key with a role.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from ..wire.limits import MAX_ORPHAN_BYTES, MAX_ORPHANS
 
 
 class Orphans:
-    """A bounded memory of statements that came before what they need.
+    """A bounded set of statements that wait for a missing statement, indexed by that dependency.
 
     One thread at a time may change it; `get` may be called from another.
     """
 
     def __init__(self, max_count: int = MAX_ORPHANS, max_bytes: int = MAX_ORPHAN_BYTES) -> None:
-        """Start empty. When there are more, the oldest are dropped first."""
+        """When either limit is exceeded, the oldest orphans are dropped first."""
         self._max_count = max_count
         self._max_bytes = max_bytes
         self._bytes = 0
@@ -28,16 +28,15 @@ class Orphans:
         self._by_need: dict[bytes, dict[bytes, None]] = {}
 
     def __len__(self) -> int:
-        """Number of statements that wait."""
         return len(self._waiting)
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return a statement that waits."""
+        """Return the orphan with this leaf hash, or None."""
         entry = self._waiting.get(leaf)
         return None if entry is None else entry[0]
 
     def keep(self, statement: Statement, named: Iterable[bytes] = ()) -> None:
-        """Keep a statement until the one before it, or one of the ids ``named``, is there."""
+        """Keep a statement until its author's previous statement, or one of the ids in `named`, arrives."""
         self._drop(statement.leaf)
         needs = (_place(statement.author, statement.sequence - 1), *named)
         self._waiting[statement.leaf] = statement, needs
@@ -48,7 +47,7 @@ class Orphans:
             self._drop(next(iter(self._waiting)))
 
     def take_after(self, statement: Statement) -> tuple[Statement, ...]:
-        """Take out what waited for a statement that is there now."""
+        """Remove and return the orphans that were waiting for `statement`."""
         leaves = [
             leaf
             for need in (_place(statement.author, statement.sequence), statement.id)

@@ -1,7 +1,8 @@
-"""Headers of the active chain that the tree holds no longer, read from the store.
+"""Reads old headers of the active chain from the store after they have been evicted from memory.
 
-Owns which rows they are, and marks: the chainwork of every 256th block, so that no start and no question adds up the
-whole chain. A mark counts only while its block is on the active chain. One that is missing costs time alone.
+The cumulative chainwork of every 256th block is stored as a *mark*, so that neither start-up nor a query has
+to sum the whole chain. A mark is valid only while its block is on the active chain. A missing mark only costs
+time.
 """
 
 from __future__ import annotations
@@ -22,18 +23,17 @@ from ..store.schema import Table, height_key
 
 MARK_EVERY: Final = 256
 HEADERS_KEPT: Final = 16_384
-"""Blocks below the tip whose headers stay in memory. There are twice as many before the older half goes."""
+"""Number of headers below the tip that stay in memory. The older half is evicted when there are twice as many."""
 WORK_BYTES: Final = 32
 
 Mark: TypeAlias = tuple[bytes, bytes]
-"""A row of META."""
+"""Key and value of a `Table.META` row that records the hash and cumulative chainwork of one block."""
 
 
 class StoredPast:
-    """The headers below those in memory; a `consensus.header_node.Past`."""
+    """Implements `consensus.header_node.Past` by reading evicted headers from the store."""
 
     def __init__(self, store: Store) -> None:
-        """Read from a store."""
         self._store = store
 
     def find(self, block_hash: bytes, *, below: int) -> PastNode | None:
@@ -90,7 +90,10 @@ def _bits(header: bytes) -> int:
 
 
 def newest_mark(reader: Reader, height: int) -> tuple[int, int]:
-    """Return height and chainwork of the highest marked block of the active chain up to a height; block 0 has none."""
+    """Return the height and chainwork of the highest active block up to `height` whose chainwork is stored.
+
+    Returns (0, 0) if there is none.
+    """
     stop = WORK_PREFIX + height_key(height + 1)
     for key, value in reader.scan(Table.META, start=WORK_PREFIX, stop=stop, reverse=True):
         marked = key[len(WORK_PREFIX) :]
@@ -101,7 +104,10 @@ def newest_mark(reader: Reader, height: int) -> tuple[int, int]:
 
 
 def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[Mark]:
-    """Return the marks, above a height, of the blocks that `forget_past(keep)` takes from memory and of the next one."""
+    """Return the chainwork rows to store before `tree.forget_past(keep)` evicts old headers.
+
+    They cover the evicted blocks and the one after them, but only heights greater than `above`.
+    """
     last = tree.tip.height - keep - tree.active.first
     return [
         (WORK_PREFIX + height_key(node.height), node.hash + node.chainwork.to_bytes(WORK_BYTES, "big"))
@@ -111,23 +117,22 @@ def due_marks(tree: BlockTree, keep: int, *, above: int = 0) -> list[Mark]:
 
 
 class OldHeaders:
-    """When headers leave the memory, and which of them are marked before."""
+    """Decides when old headers are evicted from memory, and which chainwork rows must be stored first."""
 
     def __init__(self) -> None:
-        """Begin with a tree that holds no more than it has to."""
         self.keep = HEADERS_KEPT
         self._looked_at = 0
 
     def are_due(self, tree: BlockTree) -> bool:
-        """Tell whether it is time to let headers go."""
+        """Return whether enough headers have accumulated to evict the old ones."""
         return tree.tip.height >= max(tree.active.first + self.keep, self._looked_at) + self.keep
 
     def marks(self, tree: BlockTree) -> list[Mark]:
-        """Return the marks to write before :meth:`forget`; what waits off the chain must be in the store by then."""
+        """Return the chainwork rows to store before :meth:`forget`. Pending side blocks must be stored by then too."""
         return due_marks(tree, self.keep) if self.are_due(tree) else []
 
     def forget(self, tree: BlockTree) -> tuple[bytes, ...]:
-        """Let old headers go, when it is time; return the hashes of those off the active chain."""
+        """Evict old headers if that is due, and return the hashes of those that were on side branches."""
         if not self.are_due(tree):
             return ()
         self._looked_at = tree.tip.height

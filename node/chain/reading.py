@@ -1,4 +1,4 @@
-"""What is read of a chain: from memory while a block waits there, else from the store."""
+"""Provides the read-only methods of `ChainState`. Pending blocks come from memory, all others from the store."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from .waiting import Waiting
 
 
 class ChainReading:
-    """The part of a chain state that changes nothing."""
+    """The base class of `ChainState`, with the methods that only read."""
 
     store: Store
     tree: BlockTree
@@ -35,20 +35,23 @@ class ChainReading:
 
     @contextmanager
     def snapshot(self) -> Iterator[ChainReader]:
-        """Read the chain and its indexes as of one moment."""
+        """Open a consistent snapshot of the chain and its indexes."""
         with self.store.read() as reader:
             yield ChainReader(reader, self.filters, self.erasures)
 
     @contextmanager
     def view(self) -> Iterator[StateView]:
-        """Read the state after the tip as of one moment."""
+        """Open a consistent snapshot of the ledger state at the tip."""
         with self.store.read() as reader:
             yield StateView(reader)
 
     def template_base(
         self, parent: HeaderNode, reader: Reader, *, state: StateReader | None = None
     ) -> TemplateBase:
-        """Return what the block after `parent` stands on; `state` is that after `parent`, by default the store's."""
+        """Return the inputs for building a child of `parent`.
+
+        `state` is the state after `parent`, and defaults to the state in the store.
+        """
         return TemplateBase(
             reader=reader if state is None else state,
             context=self.tree.context(parent),
@@ -59,7 +62,7 @@ class ChainReading:
         )
 
     def block(self, block_hash: bytes) -> Block | None:
-        """Return a block whose body is here, from memory or from the store."""
+        """Return a block from memory or the store, or None if its body is missing."""
         waiting = self.waiting.blocks.get(block_hash)
         if waiting is not None:
             return waiting
@@ -73,7 +76,7 @@ class ChainReading:
             return stored_block(reader, block_hash)
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return a known header with its seal."""
+        """Return a header with its producer's signature, or None if it is unknown."""
         waiting = self.waiting.sealed_header(block_hash)
         if waiting is not None:
             return waiting
@@ -81,6 +84,6 @@ class ChainReading:
             return chain.sealed_header(block_hash)
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
-        """Return the encoded headers of connected blocks in one read, up to the first that is not stored."""
+        """Return the encoded, signed headers of connected blocks, stopping at the first that is not stored."""
         with self.snapshot() as chain:
             return tuple(chain.sealed_rows(node.hash for node in nodes))

@@ -1,10 +1,10 @@
-"""Counts reorganisations, and raises the alarm on two that an operator must look at.
+"""Counts reorganisations, and alerts the operator to deep reorganisations and refused forks.
 
-A deep one: many confirmed blocks went off the chain, so what they sealed was promised too early; somebody has more
-hash rate than the network thought, or the network was split. And one that is refused: a chain with more work, or with a
-quorum's votes, that leaves this node's chain below a checkpoint or deeper than `max_reorg`. The rest of the network may
-be there.
-Owns counts since the start and the last alarm; what to do is the operator's decision (docs/troubleshooting.md).
+A deep reorganisation undoes statements that had many confirmations. It means that the network was split, or
+that a miner has more hash rate than assumed. A refused fork has more work or a quorum's votes, but branches
+off below a checkpoint or deeper than `max_reorg`; the rest of the network may be following it.
+
+The operator decides what to do (docs/troubleshooting.md).
 """
 
 from __future__ import annotations
@@ -28,39 +28,39 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReorgAlarm:
-    """A reorganisation that an operator must look at."""
+    """An alert about a deep reorganisation or a refused fork."""
 
     reason: str
-    """`deep-reorganisation`, or `refused-fork`: a chain with more work or a quorum's votes that this node does not follow."""
+    """`deep-reorganisation`, or `refused-fork` for a better branch that this node does not follow."""
     at_ms: int
-    """Unix time."""
+    """Unix time of the alarm, in milliseconds."""
     depth: int
-    """Blocks that went off the chain, or would have."""
+    """Number of blocks that were disconnected, or would be by the refused fork."""
     fork_height: int
     """Height of the last block that both chains have."""
     left: bytes
-    """Tip of the chain that was left, or is kept against the other."""
+    """Hash of this node's tip before the reorganisation, or at the time of the refusal."""
     right: bytes
-    """Tip of the chain that is followed, or refused."""
+    """Hash of the new tip, or of the refused fork's tip."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReorgCounts:
-    """What happened since the node started."""
+    """Statistics on reorganisations since the node started."""
 
     reorganisations: int = 0
     blocks: int = 0
-    """Blocks that left the active chain."""
+    """Total number of blocks disconnected."""
     deepest: int = 0
-    """Most blocks that left it at once."""
+    """Most blocks disconnected by one reorganisation."""
     deep: int = 0
-    """Reorganisations that raised the alarm."""
+    """Number of reorganisations that were deep enough to raise an alarm."""
     refused_forks: int = 0
-    """Chains with more work that were not followed."""
+    """Number of branches with more work or a quorum's votes that were not followed."""
 
 
 class ReorgWatch:
-    """Watches one chain; used on the event loop's thread."""
+    """Counts a chain's reorganisations and raises alarms. Use it only on the event loop's thread."""
 
     def __init__(
         self,
@@ -70,19 +70,19 @@ class ReorgWatch:
         now_ms: Callable[[], int],
         tell: Callable[[ReorgAlarm], None],
     ) -> None:
-        """Raise the alarm when `deep_blocks` or more go off at once; `tell` takes each alarm."""
+        """Disconnecting `deep_blocks` or more blocks at once raises an alarm. `tell` is called with each alarm."""
         self._chain = chain
         self._deep_blocks = deep_blocks
         self._now_ms = now_ms
         self._tell = tell
         self._forks: set[bytes] = set()
-        """First block above the fork point of each chain that is being refused."""
+        """Hash of the first block of each refused fork that has already been reported."""
         self.counts = ReorgCounts()
         self.alarm: ReorgAlarm | None = None
-        """The last one."""
+        """The most recent alarm."""
 
     def on_update(self, update: ChainUpdate, _drops: Sequence[Drop]) -> None:
-        """Count a move of the tip."""
+        """Count the update if it is a reorganisation, and raise an alarm if it is deep."""
         if not update.disconnected:
             return
         depth, old = len(update.disconnected), self.counts
@@ -104,7 +104,7 @@ class ReorgWatch:
             )
 
     def look(self) -> None:
-        """Look for chains that are refused; to be called after blocks were taken in."""
+        """Raise an alarm for each newly refused fork. Call this after blocks have been added."""
         present = {self._first_above_fork(node): node for node in self._chain.refused_candidates()}
         fresh = [(first, node) for first, node in present.items() if first.hash not in self._forks]
         self._forks = {first.hash for first in present}

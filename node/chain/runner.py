@@ -1,13 +1,12 @@
-"""Chain state and mempool on an event loop: one writer, heavy work in one named thread.
+"""Drives the chain state and the mempool from the event loop, as their only writer.
 
-Owns the order of all changes to the chain and the mempool. The header tree is changed on the loop; validation, transactions
-and changes of the durable mempool run in the thread ``chain-writer`` while the lock is held; blocks go before statements
-(`turns`). Blocks that arrive while a transaction is being synced are taken together by the next one, so catch-up and rapid
-mining commit in groups without a timer.
+One lock orders all changes, and blocks have priority over statements (see `turns`). The header tree is
+changed on the event loop. Validation, store transactions and mempool changes run in the thread `chain-writer`
+while the lock is held. Blocks that arrive during a commit are written together by the next transaction, so
+catch-up and fast mining commit in groups without a timer.
 
-A change runs to its end even when its caller is cancelled. When the store fails (a full disk, a read error),
-the caller gets the error, what was committed before stays readable, and :meth:`ChainRunner.retry` goes on
-where it stopped.
+A change runs to completion even if its caller is cancelled. If the store fails (a full disk, a read error),
+the caller gets the error, committed data stays readable, and :meth:`ChainRunner.retry` resumes the change.
 """
 
 from __future__ import annotations
@@ -44,33 +43,35 @@ from .votes import votes_among
 T = TypeVar("T")
 
 OnChecked = Callable[[Block], None]
-"""Told of a block whose work, seal and body were checked, before it is connected: the time to relay it."""
+"""Called to relay a block after its work, signature and body are checked, but before it is connected."""
 
 OnUpdate = Callable[[ChainUpdate, Sequence[Drop]], None]
-"""Told of every move of the tip, after it is durable and the mempool followed."""
+"""Called after each change of the tip, once it is durable and the mempool is updated."""
 
 Refused = tuple[bytes, ConsensusError]
 """Hash of a block and the rule that it broke."""
 
 OnRelayed = Callable[[Sequence[Relayed]], None]
-"""Told of statements that waited for another one and were tried again."""
+"""Called with the outcomes of orphan statements that were retried."""
 
 PROBE_BYTES = 2**20
-"""Room that a store which failed must have to count as working again: a statement and what it brings along."""
+"""Size of the test write that a failed store must accept to count as recovered: enough for one statement."""
 
 AT_ONCE_MAX: Final = 4
-"""Statements of a block that the event loop builds itself: handing it to the thread would take as long."""
+"""If blocks have at most this many statements, the event loop builds follow-up templates itself.
+
+Handing the work to the writer thread would take as long.
+"""
 
 _log = logging.getLogger(__name__)
 
 
 class StorePaused(StoreError):
-    """The store fails at present, so nothing new is taken; it is tried again by itself."""
+    """The store has failed, so the node accepts no new data until an automatic retry succeeds."""
 
     code = "store-unavailable"
 
     def __init__(self, trouble: StoreError) -> None:
-        """Name what the store failed at."""
         super().__init__(
             f"nothing new is taken until the store works again: {trouble.diagnostics()}; it is tried again by "
             "itself"
@@ -78,30 +79,29 @@ class StorePaused(StoreError):
 
 
 class ChainRunner:
-    """The one writer of a chain and its mempool. An async context manager; opened with :meth:`open`."""
+    """The only writer of a chain and its mempool. Create it with :meth:`open` and use it with `async with`."""
 
     on_trouble: Slot[[]] = Slot("trouble_changed")
     on_relayed: Slot[[Sequence[Relayed]]] = Slot("relayed")
     on_blocks: Slot[[]] = Slot("blocks_taken")
 
     def __init__(self, chain: ChainState, mempool: DurableMempool, clock_ms: Callable[[], int]) -> None:
-        """Drive an open chain state and mempool."""
         self.chain = chain
         self.mempool = mempool
         self.intake = Intake(chain, mempool)
         self._ahead = Ahead(chain, mempool)
         self.trouble: StoreError | None = None
-        """Why the store does not take changes at present; None while it does."""
+        """The error that currently prevents writes to the store, or None if the store works."""
         self.trouble_since_ms = 0
-        """When the trouble began, Unix milliseconds."""
+        """When the current store failure began, in Unix milliseconds."""
         self.trouble_changed: Listeners[[]] = Listeners("telling whether the store works")
-        """Told when trouble begins and when it ends."""
+        """Notified when the store fails and when it recovers."""
         self.moved: Listeners[[ChainUpdate, Sequence[Drop]]] = Listeners("following a new tip")
-        """Told of every move of the tip, after it is durable and the mempool followed."""
+        """Notified after each change of the tip, once it is durable and the mempool is updated."""
         self.relayed: Listeners[[Sequence[Relayed]]] = Listeners("relaying statements")
-        """Told of statements that waited for another one and were tried again."""
+        """Notified of the outcomes of orphan statements that were retried."""
         self.blocks_taken: Listeners[[]] = Listeners("looking at new blocks")
-        """Told after blocks were taken in, whether or not the tip moved."""
+        """Notified after blocks were added, whether or not the tip changed."""
         self._works = asyncio.Event()
         self._works.set()
         self._clock_ms = clock_ms
@@ -109,15 +109,15 @@ class ChainRunner:
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="chain-writer")
         self._changes: set[asyncio.Task[Any]] = set()
         self._unfollowed = Moves(chain.stored)
-        """Moves of the chain that the mempool does not know of yet."""
+        """Tip changes that have not been applied to the mempool yet."""
         self._untold = Moves(chain.stored)
-        """Moves of the chain that the subscribers do not know of yet."""
+        """Tip changes that have not been reported to subscribers yet."""
 
     @classmethod
     def open(
         cls, chain: ChainState, clock_ms: Callable[[], int], limits: MempoolLimits = DEFAULT_LIMITS
     ) -> Self:
-        """Reload the durable mempool on top of the chain's tip."""
+        """Create a runner, reloading the mempool's stored statements at the chain's tip."""
         mempool = DurableMempool.open(
             chain.store, chain.params, chain.network_id, partial(open_tip, chain), limits
         )
@@ -127,19 +127,18 @@ class ChainRunner:
         return runner
 
     async def __aenter__(self) -> Self:
-        """Return the runner."""
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Let the changes that were begun finish, then stop the thread."""
+        """Wait for running changes to finish, then stop the writer thread."""
         while self._changes:
             await asyncio.wait(tuple(self._changes))
         await asyncio.to_thread(self._executor.shutdown)
 
     def subscribe(self, listener: OnUpdate) -> None:
-        """Call ``listener`` on the loop after every move of the tip, as `moved.subscribe` does."""
+        """Call `listener` on the event loop after each change of the tip. Same as `moved.subscribe`."""
         self.moved.subscribe(listener)
 
     # Running changes.
@@ -153,13 +152,13 @@ class ChainRunner:
             return await self._run(work)
 
     async def _on_mempool(self, turn: AbstractAsyncContextManager[None], work: Callable[[], T]) -> T:
-        """Run ``work`` in the thread on a mempool that stands on the tip."""
+        """Take the lock `turn`, update the mempool to the tip, and run `work` in the writer thread."""
         async with turn:
             await self._follow()
             return await self._run(work)
 
     async def _whole(self, change: Coroutine[Any, Any, T]) -> T:
-        """Run a change to its end, even when the caller is cancelled: half of one is never left behind."""
+        """Run a change to completion even if the caller is cancelled, so that it is never left half done."""
         task = asyncio.create_task(self._watched(change), name="chain change")
         self._changes.add(task)
         task.add_done_callback(self._changes.discard)
@@ -173,7 +172,7 @@ class ChainRunner:
             raise
 
     def note_trouble(self, error: StoreError) -> None:
-        """Tell that the store fails, and take nothing new until it works again."""
+        """Record a store failure and notify listeners. New data is refused until the store recovers."""
         is_new, self.trouble = self.trouble is None, error
         if is_new:
             self._works.clear()
@@ -184,23 +183,19 @@ class ChainRunner:
             self.trouble_changed.tell()
 
     def check_works(self) -> None:
-        """Refuse new work while the store fails: trying each time would fail each time.
-
-        Raises:
-            StorePaused: it fails at present.
-        """
+        """Raise `StorePaused` if the store has failed and not yet recovered."""
         if self.trouble is not None:
             raise StorePaused(self.trouble)
 
     async def until_it_works(self) -> None:
-        """Wait while the store fails."""
+        """Wait until the store works. Returns at once if it has not failed."""
         await self._works.wait()
 
     async def _run(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def retry(self) -> None:
-        """Go on where a failure of the store stopped a change; raises StoreError when it fails again."""
+        """Resume the change that a store failure interrupted. Raises StoreError if the store fails again."""
         await self._whole(self._retry())
 
     async def _retry(self) -> None:
@@ -214,9 +209,10 @@ class ChainRunner:
                 self.trouble_changed.tell()
 
     def _probe(self) -> None:
-        """Write something and remove it again: that fails as long as the disk is full or broken.
+        """Write and delete a test row, which fails while the disk is full or broken.
 
-        Two transactions, since one would leave nothing to write; a death in between leaves the row.
+        This takes two transactions, since a single one would write nothing. A crash between them leaves the
+        row behind.
         """
 
         def write(writer: Writer) -> None:
@@ -235,10 +231,11 @@ class ChainRunner:
     ) -> tuple[ChainUpdate, list[Refused]]:
         """Check and add whole blocks, then move to the best tip in as few transactions as possible.
 
-        Returns the move, and the blocks that broke a rule with that rule; earlier blocks may be among them.
+        Returns the chain update and the invalid blocks with their errors, which may include blocks from
+        earlier calls.
 
         Raises:
-            StoreError: the store failed; whatever was connected before is told to the subscribers.
+            StoreError: the store failed. Subscribers are still notified of the blocks connected before that.
         """
         return await self._whole(self._add_blocks(blocks, on_checked))
 
@@ -257,7 +254,7 @@ class ChainRunner:
         return update, [*refused, *update.refused]
 
     def _take_headers(self, blocks: Sequence[Block]) -> tuple[list[Refused], list[Block]]:
-        """Add headers to the tree; return what is refused, and the blocks whose bodies are new."""
+        """Add the blocks' headers to the tree. Return the rejected blocks, and the blocks whose bodies are new."""
         refused: list[Refused] = []
         fresh: dict[bytes, Block] = {}
         for block in blocks:
@@ -285,7 +282,7 @@ class ChainRunner:
             guarded(partial(on_checked, block), "relaying a block")
 
     async def _move(self) -> ChainUpdate:
-        """Move to the best tip, and let mempool and subscribers follow as far as it got."""
+        """Advance to the best tip, then update the mempool and subscribers, even after a partial failure."""
         try:
             checked = self.mempool.pool.checked
             return await self.chain.advance_with(self._run, verified=checked, on_settled=self._note_moved)
@@ -295,7 +292,7 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _note_passed_over(self) -> None:
-        """Tell of a failure that stopped nothing: the operator learns of a full disk from the first write on."""
+        """Report a store error that the chain state tolerated, so that a full disk is noticed at the first write."""
         error, self.chain.passed_over = self.chain.passed_over, None
         if error is not None:
             self.note_trouble(error)
@@ -305,7 +302,7 @@ class ChainRunner:
             sums.add(done.disconnected, done.connected)
 
     async def _follow(self) -> None:
-        """Bring the mempool to the chain's tip, and tell of the moves, once, even when the mempool fails."""
+        """Apply pending tip changes to the mempool. Subscribers are notified once, even if that fails."""
         if not self._unfollowed:
             return
         update, drops = self._unfollowed.update(), tuple[Drop, ...]()
@@ -323,7 +320,7 @@ class ChainRunner:
     # Statements.
 
     async def submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
-        """Take statements from a submitter; those that are queued in the answer are on disk.
+        """Add a client's statements to the mempool. Those marked `queued` in the result are on disk.
 
         Raises:
             StoreError: the store failed, and nothing was acknowledged.
@@ -339,10 +336,10 @@ class ChainRunner:
         return answers
 
     async def relay(self, statements: Sequence[Statement]) -> list[Relayed]:
-        """Take statements from peers; each is returned with None when it is new here, or why it was refused.
+        """Add statements from peers to the mempool. Return each with its rejection, or with None if accepted.
 
-        A statement that was here already is left out. One that came before another that it needs is kept
-        and tried again after that one; then it is in the answer too.
+        Statements that were already in the mempool are omitted. One whose dependency is missing is kept as an
+        orphan, and appears again in the result of the call that brings the dependency.
         """
         return await self._whole(self._relay(statements))
 
@@ -354,13 +351,13 @@ class ChainRunner:
         return results
 
     def _count_votes(self, admitted: Iterable[Statement]) -> None:
-        """Heed votes from now on, not only once they are in a block: a heavier chain may come before that."""
+        """Count checkpoint votes as soon as they enter the mempool: a heavier chain may arrive before they are mined."""
         votes = votes_among(admitted)
         if votes:
             self.chain.take_votes(votes)
 
     async def _keep_votes(self, admitted: Iterable[Statement]) -> None:
-        """Heed votes that peers brought, and write them down: what holds this node to a block holds it after a restart."""
+        """Count checkpoint votes from peers and store them, so that the checkpoint still applies after a restart."""
         votes = votes_among(admitted)
         self._count_votes(votes)
         if votes and self.trouble is None:
@@ -370,9 +367,9 @@ class ChainRunner:
                 self.note_trouble(error)
 
     async def take_votes(self, statements: Sequence[Statement]) -> list[Statement]:
-        """Take administrators' votes that the mempool refused, since they fit another chain, and go where they call.
+        """Count checkpoint votes that the mempool rejected because they belong to another branch.
 
-        Returns those that are new here.
+        Switches to that branch if the votes reach a quorum. Returns the votes that were new.
         """
         if not votes_among(statements):
             return []
@@ -394,7 +391,7 @@ class ChainRunner:
         return fresh
 
     async def _try_orphans(self, arrived: Iterable[Statement]) -> None:
-        """Try what waited for statements that came by another way than `relay`."""
+        """Retry the orphans that depend on statements which arrived in a block or from a client."""
         if not len(self.intake.orphans):
             return
         results = await self._run(lambda: self._relay_after(arrived))
@@ -407,7 +404,7 @@ class ChainRunner:
         return self.intake.relay(freed) if freed else []
 
     async def template(self, producer: bytes, now_ms: int) -> Template:
-        """Build the next block from the mempool; raises RuleViolation when the key may not seal it."""
+        """Build the next block from the mempool. Raises RuleViolation if `producer` may not sign it."""
 
         def build() -> Template:
             return self.chain.make_template(
@@ -417,7 +414,7 @@ class ChainRunner:
         return await self._whole(self._on_mempool(self._turns.of_blocks(), build))
 
     async def next_template(self, before: Template, sealed: SealedHeader, now_ms: int) -> Template | None:
-        """Build the block after one that was sealed and not added; None when it has to be added first."""
+        """Build a template on a block that was just mined but not yet added. Return None if it must be added first."""
         return await self._whole(
             self._next_template(partial(self._ahead.template, before, sealed, now_ms=now_ms))
         )

@@ -1,13 +1,13 @@
-"""Who may seal on top of a connected block, told before the new block's body is here.
+"""Checks that a header's producer may sign blocks, before the block's body is downloaded.
 
-Owns when the answer is known: for a header whose parent is connected, and for no other. The role entries of the
-tip's state keep their height intervals, and a block writes intervals from the next height on only, so the tip's
-entry tells the authority at every height of its own chain: that of a header that forks off far below the tip as
-well. Deeper in a branch the answer waits for the bodies between, since they may grant and rotate roles.
+The check is possible only if the header's parent is on the active chain. Role entries record the height
+ranges in which they applied, and a block changes roles only from the next height on, so the tip's state is
+valid even for a fork far below the tip. Headers deeper in a branch must wait for the bodies before them,
+which may grant or rotate roles.
 
-So a branch that strangers sealed is refused at its first header, or once the block below it is connected; nobody
-needs its bodies for that, and keeping them back changes nothing. Refusals are not written down: after a restart
-such a header is judged when it comes, and one that is stored when the store is opened.
+A branch signed by unauthorised keys is thus rejected at its first header, and withholding its bodies gains an
+attacker nothing. These rejections are not stored: after a restart, such a header is checked again when it
+arrives or is loaded.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ..store.port import Store
 
 
 def check_sealer(tree: BlockTree, store: Store, parent: HeaderNode, producer: bytes) -> None:
-    """Check the key that seals a child of ``parent``; nothing when ``parent`` is not connected.
+    """Check that `producer` may sign a child of `parent`. Does nothing unless `parent` is on the active chain.
 
     Raises:
         RuleViolation: unauthorized-producer.
@@ -35,7 +35,7 @@ def check_sealer(tree: BlockTree, store: Store, parent: HeaderNode, producer: by
 
 
 def _check(chain: ChainReader, parent: HeaderNode, producer: bytes) -> None:
-    # The store may be ahead of the tree, on another branch: what counts is the chain of this snapshot.
+    # The store may already be on another branch than the tree, so check against this snapshot's chain.
     if chain.block_hash(parent.height) == parent.hash:
         entry = StateView(chain.reader).role(SEALING_ROLE, producer)
         check_producer(entry, producer, height=parent.height + 1)
@@ -44,7 +44,10 @@ def _check(chain: ChainReader, parent: HeaderNode, producer: bytes) -> None:
 def find_wrongly_sealed(
     tree: BlockTree, store: Store, connected: Iterable[HeaderNode]
 ) -> list[tuple[HeaderNode, RuleViolation]]:
-    """Judge the headers that came before the blocks below them were connected; return those to refuse."""
+    """Return the children of the `connected` blocks whose producers were not allowed to sign them.
+
+    These headers arrived before their parents were connected, so they could not be checked earlier.
+    """
     waiting = [
         (parent, child)
         for parent in connected

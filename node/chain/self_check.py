@@ -1,9 +1,8 @@
-"""The start-up self-check: does what is stored stand up as one chain, before anything is built on it?
+"""Checks at start-up that the stored chain is consistent, before anything is built on it.
 
-Owns what a node looks at each time it opens its store, which takes a second at 100,000 blocks: every header of
-the active chain (in `header_load`, while the tree is built), the tip against the state root, the rows that name
-heights, and body and undo data of the last blocks. It repairs nothing. What it does not read, `facechain db
-verify` does: older bodies, the inside of the state's trees, the indexes.
+The check takes a second at 100,000 blocks. It covers the tip's state root, the stored heights, and the bodies
+and undo data of the last blocks; `header_load` checks the headers. Nothing is repaired. `facechain db verify`
+checks the rest: older bodies, the inner nodes of the state trees, and the indexes.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ from ..store.port import Reader
 from ..store.schema import Table
 
 CHECKED_BLOCKS: Final = 32
-"""Last blocks whose body and undo data are read: a crash, a lost write or a bad copy shows at the end first."""
+"""Number of newest blocks whose body and undo data are checked. Crashes and bad copies damage these first."""
 
 CHECKED_BODY_BYTES: Final = 16 * 2**20
 """No further body is read after this many bytes, so that large blocks do not make the start slow."""
@@ -35,12 +34,11 @@ _HEIGHT_BYTES: Final = 8
 
 
 class StoreUnsound(StoreError):
-    """The stored chain contradicts itself, so that a node on it would go wrong sooner or later."""
+    """The stored chain is inconsistent, so a node must not run on it."""
 
     code = "store-damaged"
 
     def __init__(self, place: str, *, expected: object, got: object) -> None:
-        """Name the place, both sides, and what to do about it."""
         super().__init__(
             f"{place}: expected {expected}, got {got}; 'facechain db verify' shows how far the damage goes; then "
             "'facechain db reindex', a backup, or 'facechain db snapshot import' into a new --data-dir"
@@ -49,19 +47,19 @@ class StoreUnsound(StoreError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Marks:
-    """The heights that a store remembers beside its chain; 0 where nothing is stored."""
+    """The checkpoint, pruning and snapshot heights recorded in the store. Each is 0 if it is not recorded."""
 
     checkpoint: int
-    """Of the highest checkpoint that was ever in force here."""
+    """Height of the highest checkpoint that was ever in force on this node."""
     pruned_below: int
-    """Bodies of blocks below it were dropped."""
+    """Bodies of blocks below this height were pruned."""
     base: int
-    """Of the snapshot that the store began with: no undo data at or below it."""
+    """Height of the snapshot that the store was imported from. There is no undo data at or below it."""
 
 
 @contextmanager
 def sound(place: str) -> Iterator[None]:
-    """Turn a decoder's or tree's failure inside into damage at a place."""
+    """Convert decoding and state-tree errors in the `with` block into `StoreUnsound` for `place`."""
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:
@@ -69,7 +67,7 @@ def sound(place: str) -> Iterator[None]:
 
 
 def read_mark(reader: Reader, key: bytes, *, highest: int) -> int:
-    """Return a height of `meta`, 0 when it is not there."""
+    """Return the height stored under `key` in `Table.META`, or 0 if there is none."""
     value = reader.get(Table.META, key)
     height = int.from_bytes(value or b"", "big")
     if value is not None and (len(value) != _HEIGHT_BYTES or height > highest):
@@ -86,10 +84,10 @@ def check_genesis(stored: bytes | None, network_id: bytes) -> None:
 
 
 def check_tip(reader: Reader, active: Sequence[HeaderNode], marks: Marks) -> None:
-    """Check what the next block would stand on; ``active`` was checked by :func:`header_load.load_headers`.
+    """Check the tip's hash, its state and the newest blocks. `active` comes from :func:`header_load.load_headers`.
 
     Raises:
-        StoreUnsound: names the first thing that is not as it was written.
+        StoreUnsound: names the first damaged item.
     """
     chain, tip = ChainReader(reader), active[-1]
     if chain.tip_hash() != tip.hash:
@@ -129,7 +127,7 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: Marks) -> 
 
 
 def _check_counts(reader: Reader, height: int, marks: Marks) -> None:
-    """Undo data and what is left of dropped bodies are one row per block: a lost row is seen without a scan."""
+    """Detect lost rows without a scan: the undo and pruned tables have exactly one row per block."""
     undo = height - marks.base + (marks.base == 0)
     dropped = max(marks.pruned_below - 1, 0)
     for table, wanted in ((Table.UNDO, undo), (Table.PRUNED, dropped)):

@@ -1,13 +1,12 @@
-"""The chain state of a node: the tree of headers, the store, and the moves between tips.
+"""Maintains a node's header tree and active chain, and moves the tip to the best valid branch.
 
-Owns what is valid here and which tip is active. It is synchronous and has one writer. The tree
-(`ChainState.tree`) is changed only by the thread that calls the methods; `execute` alone does the
-heavy work (validation and one durable transaction for a whole plan) and touches only the store, so
-a caller with an event loop may run it in an executor and call the rest on the loop.
+The code is synchronous and has one writer. Only the calling thread changes `ChainState.tree`. The slow step,
+`execute`, validates and writes blocks but uses only the store, so a caller with an event loop can run it in a
+worker thread.
 
-A write transaction covers whole blocks with their undo data, state and indexes, so a crash at any
-instruction leaves the chain before or after the plan. A block that turns out invalid aborts the
-transaction; it is marked and the best remaining candidate is taken.
+A write transaction covers whole blocks with their undo data, state and indexes, so a crash always leaves a
+valid chain. An invalid block aborts the transaction. It is then marked invalid, and the best remaining branch
+is tried.
 """
 
 from __future__ import annotations
@@ -60,20 +59,19 @@ from .votes import Votes
 from .waiting import Waiting
 
 PENDING_BYTES_MAX = 64 * 2**20
-"""Bodies that wait in memory for their turn; past this they are moved to the store."""
+"""Most bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
 
 MOVE_BYTES_MAX = 4 * 2**20
-"""Bodies that a move off the active chain writes itself. More of them are written before it: its transaction holds all that it
-changes in memory."""
+"""Pending bodies beyond this size are flushed before a reorganisation, to keep its transaction small."""
 
 GROUP_BLOCKS_MAX = 256
-"""Blocks that one transaction connects during catch-up."""
+"""Most blocks that one transaction connects during catch-up."""
 
 GROUP_BYTES_MAX = 16 * 2**20
-"""Bytes of waiting bodies that one transaction connects during catch-up, so that none takes too long."""
+"""Most bytes of pending bodies that one transaction connects during catch-up, so that it stays short."""
 
 HEADERS_WAITING_MAX = 200_000
-"""Headers without a body that are held; past this, those of chains with less work than the tip are forgotten."""
+"""Most headers kept without a body. Beyond this, those of branches with less work than the tip are dropped."""
 
 _log = logging.getLogger(__name__)
 
@@ -84,7 +82,7 @@ class ChainMismatch(ConsensusError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChainPolicy:
-    """The operator's own limits; none of them is part of the network id."""
+    """The operator's local limits on which chain to follow. They are not consensus rules."""
 
     max_reorg: int = UNLIMITED_REORG
     pinned: Mapping[int, bytes] = field(default_factory=lambda: MappingProxyType({}))
@@ -103,7 +101,7 @@ class ChainState(ChainReading):
         *,
         versions: Collection[int] = SUPPORTED_VERSIONS,
     ) -> None:
-        """Bind to a store; :meth:`open` does the work."""
+        """Set up empty fields. Use :meth:`open` to load the chain."""
         self.store = store
         self.genesis = genesis
         self.params: Params = genesis.params
@@ -112,17 +110,17 @@ class ChainState(ChainReading):
         self.versions = versions
         """Protocol versions that this software knows."""
         self.schedule = Schedule()
-        """Of protocol versions, after the tip."""
+        """The schedule of protocol versions as of the tip."""
         self._genesis_block, self._genesis_delta = genesis_block(genesis)
         self.tree = BlockTree(self._genesis_block.sealed, genesis.params, versions=versions)
         self.waiting = Waiting()
         self.trees = RunTrees()
-        """Over the records of the chain."""
+        """Cache of the Merkle trees over the record index, whose roots blocks commit to."""
         self.filters = RunFilters()
         self.erasures = ErasureIndex()
         self.headers_limit = HEADERS_WAITING_MAX
         self.passed_over: StoreError | None = None
-        """A failure of the store that stopped nothing; whoever runs the chain tells of it."""
+        """A store error that did not interrupt the operation. `ChainRunner` reports and clears it."""
         self.old_headers = OldHeaders()
         self.clock_watch = ClockWatch(genesis.params)
         self.votes = Votes(self.params.quorum, self.network_id)
@@ -143,12 +141,12 @@ class ChainState(ChainReading):
         *,
         versions: Collection[int] = SUPPORTED_VERSIONS,
     ) -> ChainState:
-        """Load the chain from a store, or start it with block 0.
+        """Load the chain from a store, or initialise an empty store with block 0.
 
         Raises:
-            ChainMismatch: the store holds another network.
-            StoreUnsound: the stored chain contradicts itself.
-            UpgradeNeeded: it holds blocks of a protocol version that is not among `versions`.
+            ChainMismatch: the store belongs to another network.
+            StoreUnsound: the stored chain is inconsistent.
+            UpgradeNeeded: the store has blocks of a protocol version that is not among `versions`.
         """
         chain = cls(store, genesis, policy or ChainPolicy(), versions=versions)
         with store.read() as reader:
@@ -177,7 +175,7 @@ class ChainState(ChainReading):
         write_connected(writer, self._genesis_block, self._genesis_delta, ())
 
     def _load(self) -> None:
-        """Build the header tree from the store, and check what the next block would stand on."""
+        """Build the header tree from the store, and run the start-up checks on the tip."""
         with self.store.read() as reader:
             check_genesis(reader.get(Table.META, GENESIS_KEY), self.network_id)
             lacking = load_headers(reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep)
@@ -198,19 +196,19 @@ class ChainState(ChainReading):
 
     @property
     def lowest_fork(self) -> int:
-        """Height below which no branch is followed: a checkpoint, or what it takes to go back is not here."""
+        """The lowest height at which a reorganisation may fork, given the checkpoint, pruning and snapshot base."""
         return max(self.checkpoint_height, self.pruned_below - 1, self.base_height)
 
     # Votes of administrators.
 
     @property
     def call(self) -> Call | None:
-        """The block off this chain to which a quorum of administrators calls this node, if it may go there."""
+        """The pending switch to a checkpoint off the active chain, or None if there is none or it is refused."""
         call = self._calling.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
-        """Take votes that :meth:`Votes.select` returned; :meth:`advance` goes where they call."""
+        """Count checkpoint votes that :meth:`Votes.select` returned. :meth:`advance` then switches branch if needed."""
         self.votes.add(votes)
         self.checkpoint_height = max(self.checkpoint_height, self._calling.held(self.votes.final))
 
@@ -218,28 +216,28 @@ class ChainState(ChainReading):
 
     @property
     def version(self) -> int:
-        """The version that the block after the tip must have."""
+        """The protocol version that the next block must have."""
         return self.schedule.version_at(self.tree.tip.height + 1)
 
     @property
     def scheduled(self) -> tuple[int, int] | None:
-        """Version and height of what begins after the next block, or None."""
+        """The version and activation height of a protocol upgrade that comes after the next block, or None."""
         return self.schedule.pending_at(self.tree.tip.height + 1)
 
     def upgrade_needed(self) -> UpgradeNeeded | None:
-        """Return why this software can connect nothing to the tip; None while it can."""
+        """Return an error if this software does not support the next block's protocol version, otherwise None."""
         try:
             self.schedule.check_known(self.tree.tip.height + 1, self.versions)
         except UpgradeNeeded as needed:
             return needed
         return None
 
-    # Headers and bodies: light, on the thread that owns the tree.
+    # Headers and bodies. These methods are cheap and run on the thread that changes the tree.
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
         """Check a header and add it to the tree.
 
-        Authority is checked here when the parent is connected, else as soon as it is.
+        The producer's role is checked now if the parent is connected, otherwise when the parent is connected.
 
         Raises:
             Temporary: missing-parent, time-too-new.
@@ -255,7 +253,7 @@ class ChainState(ChainReading):
         try:
             check_time(sealed.header, self.params, now_ms=now_ms)
         except Temporary:
-            with suppress(ConsensusError):  # a stranger's header says nothing of any clock
+            with suppress(ConsensusError):  # only an authentic header is evidence of a slow clock
                 self._check_origin(sealed, seal_checked=seal_checked)
                 self.clock_watch.on_future_header(sealed.header, now_ms=now_ms)
             raise
@@ -274,7 +272,7 @@ class ChainState(ChainReading):
         return node
 
     def _check_origin(self, sealed: SealedHeader, *, seal_checked: bool) -> None:
-        """Check work, seal and sealer; in this order a header without work costs one hash, not one signature."""
+        """Check proof of work, signature and producer role, in that order, so that junk costs only one hash."""
         self.tree.check_header(sealed)
         if not seal_checked:
             check_seal(sealed, self.network_id)
@@ -283,19 +281,19 @@ class ChainState(ChainReading):
             check_sealer(self.tree, self.store, parent, sealed.header.producer)
 
     def _forget_headers(self, newest: HeaderNode) -> None:
-        """Make room among headers that nobody gave a body for: chains of less work than the tip go."""
+        """Free memory by dropping bodiless headers on branches with less work than the tip."""
         keep = {newest.hash} | {node.hash for node in self.tree.without_body(self.tree.best_header)}
         gone = self.tree.forget_waiting(keep, below=self.tree.tip.chainwork)
         for block_hash in gone:
             self.waiting.drop(block_hash)
-        # Amortised: when real work fills the limit, it is not walked again at every header.
+        # Raise the limit if the remaining headers fill it, so that not every new header triggers a scan.
         self.headers_limit = max(HEADERS_WAITING_MAX, 2 * len(self.waiting.headers))
 
     def check_new_body(self, block: Block) -> None:
-        """Check that a body is the one its header commits to; a failure says nothing about the header.
+        """Check that a body matches its header. A failure does not make the header invalid.
 
         Raises:
-            RuleViolation: bad-merkle-root, or a limit of bodies.
+            RuleViolation: bad-merkle-root, or the body exceeds a limit.
         """
         parent = self.tree.nodes[block.header.previous]
         check_body(block.header, block.body, self.params, parent_time_ms=parent.time_ms)
@@ -323,7 +321,7 @@ class ChainState(ChainReading):
             self.accept_body(block)
         return self.advance(verified=verified)
 
-    # Moves between tips.
+    # Changing the tip.
 
     def advance(self, *, verified: Verified = NOTHING_VERIFIED) -> ChainUpdate:
         """Move to the best tip, all in this thread; see :meth:`advance_with`."""
@@ -338,8 +336,8 @@ class ChainState(ChainReading):
     ) -> ChainUpdate:
         """Move to the best tip, marking blocks that turn out invalid on the way.
 
-        `run` is given what only touches the store. `on_settled` is told of every transaction, also when a later one
-        fails.
+        `run` executes the steps that use only the store. `on_settled` is called after each committed
+        transaction, even if a later one fails.
         """
         moves = Moves(self.stored)
         while (plan := self.next_plan()) is not None:
@@ -374,10 +372,11 @@ class ChainState(ChainReading):
             self.passed_over = error
 
     def next_plan(self) -> ReorgPlan | None:
-        """Return the next move to where the administrators call, or else to most work.
+        """Plan the next step towards the administrators' checkpoint, or else towards the most work.
 
-        At most ``GROUP_BLOCKS_MAX`` blocks of catch-up. A move that disconnects blocks is not cut short here, so that
-        readers never see the chain on a tip with less work, unless it is too large for one transaction (`execution`).
+        Returns None if the tip is already the best. Catch-up is limited to `GROUP_BLOCKS_MAX` blocks per
+        plan. A reorganisation is not split here, so readers never see a tip with less work, unless it is too
+        large for one transaction (see `execution`).
         """
         limits = {"checkpoint_height": self.lowest_fork, "max_reorg": self.policy.max_reorg}
         called = None if self.call is None else best_end(self.call.node)
@@ -390,13 +389,13 @@ class ChainState(ChainReading):
         return ReorgPlan(fork=plan.fork, disconnect=(), connect=self._first_group(plan.connect))
 
     def refused_candidates(self) -> tuple[HeaderNode, ...]:
-        """Return the ends of chains that this node does not follow, though they have more work or a quorum's votes."""
+        """Return the tips of branches that have more work or a quorum's votes, but fork too deep to follow."""
         lowest = self.lowest_fork
         found = self.tree.refused_candidates(checkpoint_height=lowest, max_reorg=self.policy.max_reorg)
         return found + self._calling.refused(self.votes.final, lowest)
 
     def _first_group(self, nodes: Sequence[HeaderNode]) -> tuple[HeaderNode, ...]:
-        """Return the blocks that one transaction of a catch-up takes: at least one."""
+        """Return the leading blocks of `nodes` that fit into one catch-up transaction, at least one."""
         count, size = 0, 0
         for node in nodes[:GROUP_BLOCKS_MAX]:
             block = self.waiting.blocks.get(node.hash)
@@ -407,11 +406,11 @@ class ChainState(ChainReading):
         return tuple(nodes[:count])
 
     def execute(self, plan: ReorgPlan, *, verified: Verified = NOTHING_VERIFIED) -> Executed:
-        """Validate and write a plan in one durable transaction. Touches the store only.
+        """Validate and write a plan in one durable transaction, without changing the header tree.
 
         Raises:
             InvalidBlock: a block broke a rule; nothing was written.
-            StoreError: the store could not take it, or is damaged; nothing was written.
+            StoreError: the store failed or is damaged; nothing was written.
         """
         execution = Execution(
             params=self.params,
@@ -427,7 +426,7 @@ class ChainState(ChainReading):
         return self.store.transact(lambda writer: execution.write(writer, plan))
 
     def settle(self, done: Executed) -> None:
-        """Make an executed plan the active chain of the tree."""
+        """Update the in-memory tip, schedule and votes after :meth:`execute` has committed a plan."""
         self.tree.set_tip(done.target)
         self.checkpoint_height = done.checkpoint_height
         self.schedule = done.schedule
@@ -442,7 +441,7 @@ class ChainState(ChainReading):
             self.mark_refused(InvalidBlock(node, error))
 
     def refuse(self, found: InvalidBlock) -> None:
-        """Mark a block and its descendants as invalid, for good, in memory and in the store."""
+        """Permanently mark a block and its descendants as invalid, in memory and in the store."""
         self.keep_refusal(found.node.hash, self.mark_refused(found))
 
     def mark_refused(self, found: InvalidBlock) -> SealedHeader | None:
@@ -456,21 +455,21 @@ class ChainState(ChainReading):
         return None if block is None else block.sealed
 
     def keep_refusal(self, block_hash: bytes, sealed: SealedHeader | None) -> None:
-        """Write what :meth:`mark_refused` returned for a block. Touches the store only."""
+        """Record in the store that a block is invalid. `sealed` is the result of :meth:`mark_refused`."""
         self.store.transact(lambda writer: write_refused(writer, block_hash, sealed))
 
     @property
     def wants_flush(self) -> bool:
-        """Tell whether waiting bodies should be moved to the store."""
+        """Whether pending block bodies use so much memory that they should be written to the store."""
         return self.waiting.body_bytes > PENDING_BYTES_MAX
 
     def flush_pending(self, writer: Writer, marks: Sequence[Mark] = ()) -> None:
-        """Write waiting blocks (of side branches, or of a catch-up) to the store, and marks of active ones."""
+        """Write the unconnected blocks that are in memory, and the chainwork rows `marks`, to the store."""
         self.waiting.write(writer, self.tree.nodes)
         writer.put_many(Table.META, marks)
 
     def forget_flushed(self) -> None:
-        """Drop from memory what :meth:`flush_pending` wrote."""
+        """Drop from memory the blocks that :meth:`flush_pending` wrote."""
         self.waiting.drop_blocks()
 
     def make_template(
@@ -481,9 +480,9 @@ class ChainState(ChainReading):
         now_ms: int,
         verified: Verified = NOTHING_VERIFIED,
     ) -> Template:
-        """Build the next block on the store's tip: everything but nonce and seal.
+        """Build the next block on the store's tip, complete except for its nonce and signature.
 
-        Statements that the rules refuse are left out, with their rule; the others keep their order.
+        Invalid statements are left out and listed in `Template.dropped`. The others keep their order.
 
         Raises:
             RuleViolation: unauthorized-producer.

@@ -1,7 +1,7 @@
-"""Building the next block: everything but its nonce and its seal.
+"""Builds block templates: candidate blocks that lack only the nonce and the producer's signature.
 
-Owns which of the offered statements go in. The rules decide; a statement that they refuse is left out
-with its rule, and the others keep their order.
+Each offered statement is applied under the consensus rules. Invalid ones are left out, and the others keep
+their order.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ from ...consensus.validation import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Template:
-    """A block that lacks only its nonce and seal."""
+    """A candidate block that lacks only its nonce and the producer's signature."""
 
     header: Header
     body: Body
     dropped: tuple[tuple[Statement, RuleViolation], ...]
-    """Offered statements that the rules refuse at this height."""
+    """Offered statements that are invalid at this height, each with the rule that it breaks."""
     changes: Overlay | None = None
-    """What it does to the state of its parent; without it, no other block can be built on this one."""
+    """The block's changes to its parent's state, needed to build a child before this block is stored."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TemplateBase:
-    """What a template stands on: the parent, its state, and the network."""
+    """The inputs for building a block: the parent's header context and state, and the network's parameters."""
 
     reader: StateReader
     """State after the parent."""
@@ -51,10 +51,10 @@ class TemplateBase:
     versions: Container[int] = SUPPORTED_VERSIONS
     """Protocol versions that this node knows."""
     records: RunSource | None = None
-    """Those of the blocks up to the parent; without them, no runs can be merged."""
+    """The record index up to the parent, needed if the block has to merge sorted runs."""
 
     def transition(self, producer: bytes | None = None) -> Transition:
-        """Return an empty transition of the next block, sealed by `producer` if that is known."""
+        """Start the state transition of the next block. `producer` is the key that will sign it, if known."""
         return Transition(
             self.reader,
             self.params,

@@ -1,7 +1,6 @@
-"""Whose turn it is to change the chain: blocks go before statements.
+"""Provides the write lock of the chain and the mempool, which gives blocks priority over statements.
 
-Owns the one lock of chain and mempool. Statements that wait for a block's turn are not passed over for ever: a
-catch-up brings blocks without end, and whoever hands statements in gets an answer meanwhile.
+Statements yield only a limited number of times, so that submitters still get answers during a long catch-up.
 """
 
 from __future__ import annotations
@@ -12,28 +11,27 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 GIVEN_WAY_MAX: Final = 4
-"""Times that a change of statements lets blocks go first."""
+"""Most times that a task with statements lets waiting blocks take the lock first."""
 
 
 class Turns:
-    """The lock of chain and mempool, which blocks are given before statements."""
+    """The write lock of the chain and the mempool. Blocks acquire it before statements."""
 
     def __init__(self) -> None:
-        """Start with nobody at work."""
         self._lock = asyncio.Lock()
         self._blocks = 0
-        """Changes that wait for their turn, or have it, and go first."""
+        """Number of high-priority tasks that hold the lock or wait for it."""
         self._no_blocks = asyncio.Event()
         self._no_blocks.set()
 
     @property
     def taken(self) -> bool:
-        """Tell whether a change is being made."""
+        """Whether the lock is held."""
         return self._lock.locked()
 
     @asynccontextmanager
     async def of_blocks(self) -> AsyncIterator[None]:
-        """Hold the lock for a change that everything else waits for."""
+        """Hold the lock with high priority, as for adding blocks."""
         self._blocks += 1
         self._no_blocks.clear()
         try:
@@ -46,7 +44,7 @@ class Turns:
 
     @asynccontextmanager
     async def of_statements(self) -> AsyncIterator[None]:
-        """Hold the lock for a change that can wait."""
+        """Hold the lock with low priority, as for adding statements."""
         for _ in range(GIVEN_WAY_MAX):
             await self._no_blocks.wait()
             await self._lock.acquire()

@@ -1,7 +1,4 @@
-"""What a move between two tips was, and why one was broken off.
-
-Owns values only: `state` makes them, whoever follows the chain reads them.
-"""
+"""Defines the results of changing the tip, which `ChainState` produces and its subscribers read."""
 
 from __future__ import annotations
 
@@ -16,24 +13,23 @@ from ...consensus.upgrade import Schedule
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChainUpdate:
-    """What a change of the active chain was, oldest block first."""
+    """The blocks that a change of the tip disconnected and connected, oldest first."""
 
     disconnected: tuple[Block, ...] = ()
     connected: tuple[Block, ...] = ()
     refused: tuple[tuple[bytes, ConsensusError], ...] = ()
-    """Blocks that were found invalid on the way, with the rule."""
+    """Hashes of the blocks that turned out to be invalid, each with the rule that it broke."""
 
     @property
     def changed(self) -> bool:
-        """Tell whether the tip moved."""
+        """Whether the tip moved."""
         return bool(self.connected or self.disconnected)
 
 
 class InvalidBlock(Exception):
-    """A block of a plan broke a rule, so the transaction was aborted."""
+    """A block broke a rule while it was being connected, so the transaction was aborted."""
 
     def __init__(self, node: HeaderNode, error: ConsensusError) -> None:
-        """Carry the block and the rule out of the transaction."""
         super().__init__(node.hash.hex(), error.code)
         self.node = node
         self.error = error
@@ -41,17 +37,17 @@ class InvalidBlock(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Executed:
-    """A plan that is durably in the store; `ChainState.settle` makes it the active chain."""
+    """The result of a committed reorganisation plan. `ChainState.settle` applies it to the in-memory state."""
 
     target: HeaderNode
     disconnected: tuple[Block, ...]
     connected: tuple[Block, ...]
     checkpoint_height: int
     schedule: Schedule
-    """Of protocol versions, after the plan."""
+    """The schedule of protocol versions at the new tip."""
     administrators: tuple[bytes, ...] = ()
-    """After the plan."""
+    """The administrators' keys at the new tip."""
     quorum: int | None = None
-    """How many of them decide, None while it is as in the genesis."""
+    """Number of administrators who must agree, or None if the genesis value still applies."""
     votes: tuple[Statement, ...] = ()
-    """Checkpoints in the blocks that were connected."""
+    """The checkpoint votes in the connected blocks."""

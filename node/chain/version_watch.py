@@ -1,8 +1,8 @@
-"""Tell the operator of protocol versions that this software does not know, and end the node before one begins.
+"""Warns about scheduled protocol versions, and stops the node before an unsupported one takes effect.
 
-The chain's state says which version is scheduled. Until its height the node works and warns. At the block before it, the
-node could not judge what follows. That block may be stale, though, and the version never scheduled on the chain of the
-others. So `run` looks for a while whether the chain moves elsewhere, and then raises `UpgradeNeeded`.
+The node works normally until the block before the activation height, after which it could not validate
+anything. That block may be on a stale branch, however, and the rest of the network may never have scheduled
+the version. `run` therefore waits briefly for a reorganisation before it raises `UpgradeNeeded`.
 """
 
 from __future__ import annotations
@@ -18,16 +18,15 @@ from .state import ChainState
 _log = logging.getLogger(__name__)
 
 LOOK_SPACINGS: Final = 2
-"""So many ideal block times without news of another branch, and the node stops."""
+"""Number of target block intervals to wait for a better branch before the node stops."""
 LOOK_SECONDS_MAX: Final = 20.0
 LOOKS: Final = 20
 
 
 class VersionWatch:
-    """Watches one chain; used on the event loop's thread."""
+    """Watches a chain's schedule of protocol versions. Use it only on the event loop's thread."""
 
     def __init__(self, chain: ChainState) -> None:
-        """Watch `chain`, whose schedule may say something already."""
         self._chain = chain
         self._needed: UpgradeNeeded | None = None
         self._news = asyncio.Event()
@@ -36,11 +35,11 @@ class VersionWatch:
         self.on_tip()
 
     def on_blocks(self) -> None:
-        """Note that bodies came, of whatever branch."""
+        """Record that block bodies arrived, on any branch."""
         self._bodies += 1
 
     def on_tip(self) -> None:
-        """Look at the schedule after a new tip."""
+        """Log changes to the version schedule, and check that the next block's version is supported."""
         pending = self._chain.scheduled
         if pending != self._said:
             self._say(pending)
@@ -65,10 +64,10 @@ class VersionWatch:
             )
 
     async def run(self) -> None:
-        """Wait until this node can go no further, which may be never.
+        """Run until the node reaches a protocol version that it does not support, which may never happen.
 
         Raises:
-            UpgradeNeeded: the next block has a version that is not known here.
+            UpgradeNeeded: the next block's version is not supported.
         """
         while True:
             while self._needed is None:
@@ -78,7 +77,10 @@ class VersionWatch:
                 raise self._needed
 
     async def _moves_elsewhere(self) -> bool:
-        """Tell whether the chain leaves the branch that stops it; wait as long as a better one is on its way."""
+        """Return whether the chain reorganises away from the unsupported version.
+
+        The wait is extended as long as a better branch is being downloaded.
+        """
         tree = self._chain.tree
         patience = min(LOOK_SPACINGS * self._chain.params.spacing_ms / 1_000, LOOK_SECONDS_MAX)
         _log.warning(

@@ -1,8 +1,7 @@
-"""What administrators vouch for, whichever chain it is on.
+"""Counts administrators' checkpoint votes on all branches, and finds the highest block with a quorum.
 
-Owns the newest votes of each administrator, from blocks and from peers, and the highest block that a quorum of them
-names. What follows for the node is `calling`'s. Changed only by the thread that owns the header tree, while it holds
-the chain.
+Votes come from blocks and from peers. `calling` decides whether the node must then switch branch. Only the
+thread that changes the header tree may change the votes, while it holds the chain's write lock.
 """
 
 from __future__ import annotations
@@ -24,19 +23,19 @@ from ..blocks.vouched import votes_above, vouched_blocks
 from ..store.errors import StoreError
 
 VOTES_EACH: Final = 16
-"""Of one administrator; those for the highest blocks stay."""
+"""Most votes kept per administrator. Those for the highest blocks are kept."""
 
 BLOCKS_SEARCHED_MAX: Final = 1024
-"""Above a block, for the votes for it."""
+"""Most blocks above a voted-for block that are searched for its votes at start-up."""
 
 BlockPlace = tuple[int, bytes]
-"""Height and hash."""
+"""The height and hash of a block."""
 
 _log = logging.getLogger(__name__)
 
 
 def votes_among(statements: Iterable[Statement]) -> list[Statement]:
-    """Return the checkpoints among statements."""
+    """Return the statements that are checkpoint votes."""
     return [item for item in statements if item.kind is Kind.CHECKPOINT]
 
 
@@ -44,21 +43,20 @@ class Votes:
     """The newest checkpoint votes of each administrator, and the highest block with a quorum."""
 
     def __init__(self, quorum: int, network_id: bytes) -> None:
-        """Begin with none."""
         self._first_quorum = self._quorum = quorum
         self._network_id = network_id
         self._administrators: frozenset[bytes] = frozenset()
         self._votes: dict[bytes, dict[BlockPlace, Statement]] = {}
-        """By author."""
+        """Each administrator's votes, by the block voted for."""
         self._by_leaf: dict[bytes, Statement] = {}
-        """The same; peers ask for many leaves, few of which are votes."""
+        """The votes by leaf hash, for fast look-ups: peers request many statements, and few are votes."""
         self.final: BlockPlace | None = None
-        """The highest block that a quorum of the present administrators was seen to vouch for."""
+        """The highest block for which a quorum of the current administrators is known to have voted."""
 
     def load(self, chain: ChainReader, state: StateView) -> None:
-        """Begin with the votes in blocks: for the checkpoint in force, and above it for those that lack a quorum.
+        """Load from stored blocks the votes for the current checkpoint, and for higher blocks that lack a quorum.
 
-        Whoever was parted from this node may know none of them, and the vote that completes one may come yet.
+        Peers that were cut off from this node may need these votes, and a later vote may complete a quorum.
         """
         found: list[Statement] = []
         self._quorum = state.quorum() or self._quorum
@@ -74,31 +72,34 @@ class Votes:
                 places[checkpoint] = self._needed(state.administrators())
             for place, count in places.items():
                 found += _votes_for(chain, place, count)
-        except (StoreError, ConsensusError) as error:  # others can tell; this node works without them
+        except (
+            StoreError,
+            ConsensusError,
+        ) as error:  # peers can supply the votes, and the node works without them
             _log.warning("the votes in blocks are not all read: %s", error)
         self.on_connected(found, state.administrators(), state.quorum())
 
     def on_connected(
         self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None
     ) -> None:
-        """Take the votes in blocks that were connected, and the administrators after them with a changed quorum."""
+        """Add the votes of newly connected blocks, and adopt the administrators and quorum of the new tip."""
         standing, needed = frozenset(administrators), quorum or self._first_quorum
         if needed != self._quorum:
             self._quorum = needed
             self._count()
         if standing != self._administrators:
-            # What others said who have no say any more must not hide what these say.
+            # Votes of former administrators must not outrank those of the current ones.
             self._administrators, self.final = standing, None
             self._votes = {author: kept for author, kept in self._votes.items() if author in standing}
             self._count()
         self.add(votes)
 
     def select(self, statements: Iterable[Statement]) -> list[Statement]:
-        """Return the votes that are new here and that an administrator signed. Changes nothing."""
+        """Return the votes that are new and validly signed by an administrator, without adding them."""
         return [item for item in votes_among(statements) if self._is_news(item) and self._is_signed(item)]
 
     def _is_news(self, vote: Statement) -> bool:
-        """Tell whether a vote would be kept; an old one costs no check of its signature."""
+        """Return whether a vote would be kept. This runs first, so that old votes cost no signature check."""
         place = _place(vote)
         if place is None or vote.author not in self._administrators:
             return False
@@ -113,7 +114,7 @@ class Votes:
         return vote.has_valid_signature(self._network_id)
 
     def add(self, votes: Iterable[Statement]) -> None:
-        """Keep votes that were checked, and count anew if there are any."""
+        """Add votes that have already been verified, and update `final`."""
         places = [(vote, place) for vote in votes if (place := _place(vote)) is not None]
         for vote, place in places:
             if vote.author in self._administrators:
@@ -125,7 +126,7 @@ class Votes:
             self._count()
 
     def _needed(self, administrators: Iterable[bytes]) -> int:
-        """Return a quorum that is also a majority, so that no two chains can have one."""
+        """Return the votes needed: the quorum, but at least a majority, so that two branches cannot both win."""
         return max(self._quorum, len(tuple(administrators)) // 2 + 1)
 
     def _count(self) -> None:
@@ -136,18 +137,18 @@ class Votes:
         self.final = max((*vouched, *(() if self.final is None else (self.final,))), default=None)
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return a vote by leaf."""
+        """Return the vote with this leaf hash, or None."""
         return self._by_leaf.get(leaf)
 
     def told(self) -> tuple[bytes, ...]:
-        """Return the leaves of the votes for the final block: what peers are offered."""
+        """Return the leaf hashes of the votes for the `final` block, to be announced to peers."""
         if self.final is None:
             return ()
         return tuple(kept[self.final].leaf for kept in self._votes.values() if self.final in kept)
 
 
 def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statement]:
-    """Return at least `count` votes for a block, as far as they lie near above it."""
+    """Collect the votes for a block from the blocks above it, until there are `count` or the search limit is hit."""
     found: list[Statement] = []
     for votes in islice(votes_above(chain, *place), BLOCKS_SEARCHED_MAX):
         found += votes
@@ -157,7 +158,7 @@ def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statem
 
 
 def _place(vote: Statement) -> BlockPlace | None:
-    """Return the block that a statement vouches for, if it does."""
+    """Return the height and hash that a checkpoint vote names, or None for any other statement."""
     try:
         payload = vote.decode_payload()
     except ConsensusError:

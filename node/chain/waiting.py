@@ -1,7 +1,6 @@
-"""What waits in memory for its turn: headers whose bodies are not here, and blocks that are not in the store.
+"""Buffers headers without bodies, and blocks that are not yet connected, in memory.
 
-Owns these two tables, what they weigh, and how they are moved to the store. Which block is connected next is not
-decided here.
+`ChainState` connects these blocks, or flushes them to the store when they use too much memory.
 """
 
 from __future__ import annotations
@@ -16,15 +15,14 @@ from ..store.schema import Table
 
 
 class Waiting:
-    """The headers and blocks that wait in memory. Changed by the thread that owns the header tree."""
+    """Headers and blocks that are not in the store yet. Only the thread that changes the header tree may change them."""
 
     def __init__(self) -> None:
-        """Start with nothing."""
         self.headers: dict[bytes, bytes] = {}
-        """Encoded with their seals: less than half the memory of objects."""
+        """Signed headers by hash, kept encoded because objects would need more than twice the memory."""
         self.blocks: dict[bytes, Block] = {}
         self.body_bytes = 0
-        """Of all bodies in `blocks`."""
+        """Total size of the bodies in `blocks`."""
 
     def add_header(self, sealed: SealedHeader) -> None:
         """Keep a header that is not stored."""
@@ -37,19 +35,19 @@ class Waiting:
         self.body_bytes += block.body.byte_count()
 
     def drop(self, block_hash: bytes) -> None:
-        """Let go of a header and of a block."""
+        """Remove the header or block with this hash, if present."""
         self.headers.pop(block_hash, None)
         block = self.blocks.pop(block_hash, None)
         if block is not None:
             self.body_bytes -= block.body.byte_count()
 
     def drop_blocks(self) -> None:
-        """Let go of all blocks, once :meth:`write` is durable."""
+        """Remove all blocks. Call this after the transaction of :meth:`write` has committed."""
         self.blocks.clear()
         self.body_bytes = 0
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return a header that waits, with its body or without."""
+        """Return the signed header of a pending header or block, or None."""
         block = self.blocks.get(block_hash)
         if block is not None:
             return block.sealed
@@ -57,10 +55,10 @@ class Waiting:
         return None if row is None else SealedHeader.decode(row)
 
     def write(self, writer: Writer, nodes: Mapping[bytes, HeaderNode]) -> None:
-        """Write all blocks to the store.
+        """Write all pending blocks to the store.
 
-        The headers between them and the stored chain go along, since a header without its parent cannot be
-        loaded again.
+        Their unstored ancestors' headers are written too, because a header cannot be reloaded without its
+        parent.
         """
         for block in self.blocks.values():
             write_parts(writer, block)

@@ -1,1 +1,1 @@
-"""What an operator needs when something goes wrong with a node's store: check, count, copy, mend, shrink."""
+"""Implements the operator's tools for a node's store: verify, statistics, backup, reindex, rollback and prune."""

@@ -1,7 +1,4 @@
-"""What a check of a store found to be wrong, as one line that names the place.
-
-Owns the error and the translation of a rule's or decoder's failure into it. It decides nothing.
-"""
+"""Defines the errors of the `db` commands, and helpers that compare stored data and report where it is damaged."""
 
 from __future__ import annotations
 
@@ -14,48 +11,47 @@ from ...consensus.base.errors import ConsensusError
 from ...consensus.base.kv import MissingNode
 
 VALUE_HEX_MAX = 80
-"""Characters of a value that are shown."""
+"""Most hex digits of a value that an error message shows."""
 
 ADVICE = "restore a backup, try 'facechain db reindex', or remove the store's folder and sync again"
 
 
 class StoreDamage(Exception):
-    """The store holds something that its own headers, bodies or signatures contradict."""
+    """The store contains data that contradicts its own headers, bodies or signatures."""
 
     code: ClassVar[str] = "store-damage"
     advice: ClassVar[str] = ADVICE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
-        """Name the place and keep both sides."""
         super().__init__(f"{place}: expected {expected}, got {got}")
         self.place = place
         self.expected = expected
         self.got = got
 
     def diagnostics(self) -> str:
-        """Return the damage as one line for a person."""
+        """Return the code, the message and the advice on one line."""
         return f"{self.code}: {self}; {self.advice}"
 
 
 class SnapshotDamage(StoreDamage):
-    """A snapshot file is not what it claims to be; no store was touched."""
+    """A snapshot file is damaged or inconsistent, so no store was created from it."""
 
     code: ClassVar[str] = "snapshot-damage"
     advice: ClassVar[str] = "download or export the file again; no store was created"
 
 
 class MaintenanceRefused(Exception):
-    """What was asked for cannot be done with this store; nothing was changed."""
+    """The requested operation is not possible on this store, and nothing was changed."""
 
     code: ClassVar[str] = "refused"
 
     def diagnostics(self) -> str:
-        """Return the refusal as one line for a person."""
+        """Return `code: message` on one line."""
         return f"{self.code}: {self}"
 
 
 def shown(value: bytes | None) -> str:
-    """Return a value as text for an error line."""
+    """Format a value as hex for an error message, shortened if it is long."""
     if value is None:
         return "nothing"
     text = value.hex()
@@ -64,7 +60,7 @@ def shown(value: bytes | None) -> str:
 
 @contextmanager
 def at(place: str) -> Iterator[None]:
-    """Turn a failed rule, decoder or tree inside into damage at a place."""
+    """Convert validation, decoding and state-tree errors in the `with` block into `StoreDamage` for `place`."""
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:
@@ -80,7 +76,7 @@ def check_same(place: str, expected: bytes | None, got: bytes | None) -> None:
 def compare_rows(
     place: str, expected: Iterable[tuple[bytes, bytes]], got: Iterable[tuple[bytes, bytes]]
 ) -> None:
-    """Raise StoreDamage at the first difference of two ascending sequences of rows, in both directions."""
+    """Raise StoreDamage at the first missing, extra or different row. Both sequences must be sorted by key."""
     for ours, theirs in zip_longest(expected, got):
         if ours != theirs:
             key = min(row[0] for row in (ours, theirs) if row is not None)

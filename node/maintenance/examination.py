@@ -1,7 +1,6 @@
-"""What can be wrong around a node before it starts: settings' files, disk, limits, ports, clock, peers.
+"""Checks a node's environment for `facechain doctor`: files, disk, limits, ports, clock and peers.
 
-Owns the checks of this machine. Each says what was found and, where that is not good, what to do. How a running node is,
-the node itself knows best.
+Each check reports what it found and, if something is wrong, how to fix it.
 """
 
 from __future__ import annotations
@@ -30,25 +29,25 @@ from .damage import MaintenanceRefused
 from .offline import ReadOnlyStore
 
 ROOM_BYTES: Final = 2**30
-"""Of free disk, besides what an upgrade of the store needs: as much as it has."""
+"""Free disk space recommended for growth, in addition to the store's own size, which an upgrade needs."""
 CHECKPOINT_LAG_BLOCKS: Final = 256
-"""Four times the usual distance between checkpoints."""
+"""Blocks since the last checkpoint after which a warning is given: four times the usual interval."""
 CONNECT_SECONDS: Final = 3.0
 
 
 class State(StrEnum):
-    """How bad a finding is."""
+    """The severity of a check's result."""
 
     GOOD = "good"
     WARNING = "warning"
-    """The node runs, and something will go wrong or is missing."""
+    """The node can run, but something is missing or will fail later."""
     PROBLEM = "problem"
-    """The node cannot run, or not as its settings say."""
+    """The node cannot run, or cannot run as configured."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """The result of one check."""
+    """The result of one check: its name, severity, what was `found`, and the suggested fix (`cure`)."""
 
     name: str
     state: State
@@ -62,17 +61,17 @@ def good(name: str, found: str) -> Finding:
 
 
 def problem(name: str, found: str, cure: str) -> Finding:
-    """Return a finding without whose cure the node does not do its work."""
+    """Return the result of a check that found a fault which stops the node from working."""
     return Finding(name=name, state=State.PROBLEM, found=found, cure=cure)
 
 
 def warning(name: str, found: str, cure: str) -> Finding:
-    """Return a finding that will be a problem later."""
+    """Return the result of a check that found something which will cause a problem later."""
     return Finding(name=name, state=State.WARNING, found=found, cure=cure)
 
 
 def examine_files(config: NodeConfig) -> Iterator[Finding]:
-    """Check what has to be right whether the node runs or not."""
+    """Check the data directory, genesis file, disk, file limit and mining key. The node may be running."""
     yield _folder(config)
     yield _genesis(config)
     yield _disk(config)
@@ -82,7 +81,7 @@ def examine_files(config: NodeConfig) -> Iterator[Finding]:
 
 
 def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[Finding]:
-    """Check what a start of the node would meet; for one that does not run."""
+    """Check the clock, the ports and the configured peers of a node that is not running."""
     yield _clock(config, now_ms)
     for name, endpoint in (("port for peers", config.listen), ("port for the API", config.api)):
         yield _port(name, endpoint)
@@ -91,7 +90,7 @@ def examine_start(config: NodeConfig, *, now_ms: int) -> Iterator[Finding]:
 
 
 def examine_checkpoint(height: int, checkpoint_height: int | None) -> Finding:
-    """Check that administrators make blocks final: until then, proof files verify only with headers."""
+    """Check that there is a recent checkpoint. Without one, proof files verify only together with headers."""
     cure = "each administrator should run: facechain checkpoint witness --key NAME"
     if checkpoint_height is None:
         return warning("checkpoint", "none, so proof files do not verify on other machines", cure)
@@ -175,7 +174,7 @@ def _mining_key(config: NodeConfig) -> Finding:
 
 
 def _clock(config: NodeConfig, now_ms: int) -> Finding:
-    """Compare the clock with the newest block: time does not go back."""
+    """Check that the local clock is not behind the newest stored block."""
     try:
         with ReadOnlyStore.open(config.layout.store) as store, store.read() as reader:
             chain = ChainReader(reader)

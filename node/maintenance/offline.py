@@ -1,7 +1,4 @@
-"""Entering a store as a tool does: read-only beside a running node, or alone with the instance lock held.
-
-Owns the read-only environment and the refusals (no store, in use). It creates no store and writes no data file.
-"""
+"""Opens an existing store for maintenance: read-only next to a running node, or exclusively with its lock."""
 
 from __future__ import annotations
 
@@ -23,15 +20,15 @@ from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, T
 from .damage import MaintenanceRefused
 
 SPARE_MAP_BYTES: Final = 1 << 30
-"""Map beyond twice the file: the node may grow the file between the look at it and the first read."""
+"""Map space beyond twice the file's size, because a running node may grow the file before the first read."""
 ADDED_LATER: Final = frozenset(
     table.value for table in (Table.PRUNED, Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
 ) | {Bucket.RECORD_INDEX.value}
-"""Buckets that a sound store of an earlier release may lack: they are made when a node opens it."""
+"""Buckets that a store from an earlier release may lack. A node creates them when it opens the store."""
 
 
 class TolerantReader(LmdbReader):
-    """A reader to which a bucket that was added later, and is not in this file yet, is empty."""
+    """A reader that treats buckets which an older store lacks as empty."""
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """See `port.Reader.get`."""
@@ -58,19 +55,18 @@ class TolerantReader(LmdbReader):
 
 
 class ReadOnlyStore:
-    """One LMDB environment opened without the right to write. A context manager made by :meth:`open`."""
+    """A store opened read-only. Create it with :meth:`open` and use it as a context manager."""
 
     def __init__(
         self, folder: Path, environment: lmdb.Environment, databases: dict[str, lmdb._Database]
     ) -> None:
-        """Keep an open environment."""
         self.folder = folder
         self.environment = environment
         self.databases = databases
 
     @classmethod
     def open(cls, folder: Path, *, oldest: int = SCHEMA_VERSION) -> Self:
-        """Open the store in `folder`; `oldest` is the oldest schema that will do for what is to be read.
+        """Open the store in `folder`. `oldest` is the oldest schema version that the caller can read.
 
         Raises MaintenanceRefused (no store there), StoreCorrupt, StoreSchema or StoreError.
         """
@@ -96,7 +92,7 @@ class ReadOnlyStore:
 
     @contextmanager
     def read(self) -> Iterator[LmdbReader]:
-        """Read all buckets as of one moment."""
+        """Open a consistent snapshot of all buckets."""
         try:
             transaction = self.environment.begin()
         except lmdb.Error as error:
@@ -109,23 +105,21 @@ class ReadOnlyStore:
             transaction.abort()
 
     def copy_to(self, folder: Path) -> None:
-        """Write the live pages of one moment to a new file in an empty folder; StoreError when it cannot."""
+        """Write a compacted, consistent copy of the store into an empty folder. Raises StoreError."""
         try:
             self.environment.copy(str(folder), compact=True)
         except lmdb.Error as error:
             raise store_error(error, folder) from error
 
     def __enter__(self) -> Self:
-        """Return the store."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Close the environment."""
         self.environment.close()
 
 
 def require_store(folder: Path) -> Path:
-    """Return the data file of a store that exists; MaintenanceRefused otherwise."""
+    """Return the path of the store's data file, or raise MaintenanceRefused if there is no store."""
     path = folder / DATA_NAME
     if not path.is_file() or path.stat().st_size == 0:
         raise MaintenanceRefused(f"there is no store at {path}; check --data-dir")
@@ -162,7 +156,7 @@ def _databases(folder: Path, environment: lmdb.Environment, oldest: int) -> dict
 
 
 def never_begun(folder: Path | str) -> MaintenanceRefused:
-    """Return the refusal of a store that was made and holds no chain: its first start was cut short."""
+    """Return the error for a store that has no chain, because the node's first start was interrupted."""
     return MaintenanceRefused(f"the store in {folder} has no chain yet; start the node once")
 
 

@@ -1,8 +1,8 @@
-"""A read beside a running node, in a process whose id no other user of the store has.
+"""Gives a maintenance tool a process id that no other reader of the store has.
 
-Owns the choice of that process. LMDB knows its readers by process id, and two containers give the same ids, 1 above
-all, to different processes. The second process with an id cannot read, whichever of the two it is. So a tool that is
-process 1, or whose id is in use, goes on in a child.
+LMDB identifies readers by process id, and processes in different containers can have the same id, especially
+1. Whichever opens the store second then cannot read it. A tool that is process 1, or whose id is in use,
+therefore continues in a forked child.
 """
 
 from __future__ import annotations
@@ -16,17 +16,18 @@ from typing import Final
 from ..store.errors import StoreBusy
 
 LOCK_FILE: Final = "lock.mdb"
-"""LMDB's own. A process that reads holds a lock on the byte at the offset of its id."""
+"""LMDB's lock file. Each reading process locks the byte at the offset of its process id."""
 FIRST_PROCESS: Final = 1
 TRIES_MAX: Final = 64
 _TAKEN: Final = 75
-"""Exit status of a child whose id is in use, too (EX_TEMPFAIL); no command ends with it."""
+"""Exit status (EX_TEMPFAIL) of a child whose id is also in use. No command exits with it."""
 
 
 def take_free_id(folder: Path) -> None:
-    """Return in a process that may read the store in `folder`: this one or a child, as which this one then ends.
+    """Fork, if necessary, until the process id is not used by another reader of the store in `folder`.
 
-    To be called before anything is printed, and while there is one thread. Raises StoreBusy when no id is free.
+    After a fork, only the child returns, and the parent exits with the child's status. Call this before
+    printing anything or starting threads. Raises StoreBusy if no id is free.
     """
     if os.getpid() != FIRST_PROCESS and not is_taken(folder, os.getpid()):
         return
@@ -43,7 +44,7 @@ def take_free_id(folder: Path) -> None:
 
 
 def is_taken(folder: Path, process_id: int) -> bool:
-    """Tell whether another process reads the store under this id."""
+    """Return whether another process is reading the store under this process id."""
     try:
         descriptor = os.open(folder / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
     except OSError:
@@ -58,7 +59,7 @@ def is_taken(folder: Path, process_id: int) -> bool:
 
 
 def _wait(child: int) -> int:
-    """Wait for a child, pass on what would end this process, and return the exit status."""
+    """Wait for a child process, forwarding SIGTERM and SIGHUP to it, and return its exit status."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # a terminal sends it to both
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda got, _frame: os.kill(child, got))

@@ -1,20 +1,20 @@
-"""How far a long job is, told to whoever shows it."""
+"""Defines the callback through which long maintenance jobs report their progress."""
 
 from __future__ import annotations
 
 from typing import Protocol
 
 STEP_ROWS = 256
-"""A job tells its progress after this many rows or blocks."""
+"""Number of rows or blocks between two progress reports."""
 
 
 class Progress(Protocol):
-    """Told of the name of the present part, what is done of it, and how much there is."""
+    """A progress callback. It receives the current phase's name, the units done and the total."""
 
     def __call__(self, part: str, done: int, total: int, /) -> None:
-        """Show it; called from the thread that works."""
+        """Report progress. This is called from the thread that runs the job."""
         ...
 
 
 def silent(_part: str, _done: int, _total: int, /) -> None:
-    """Show nothing."""
+    """Ignore progress reports. This is the default callback."""

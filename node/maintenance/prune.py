@@ -1,8 +1,8 @@
-"""`db prune`: drop the records of old batches, and keep headers, state, and who signed what.
+"""Implements `db prune`, which deletes the records of old batches but keeps headers, state and signatures.
 
-Owns the transactions. Each drops the bodies of a group of blocks, keeps the stubs of their statements, and
-raises the height below which the node neither serves bodies nor goes back; so a crash leaves a pruned store
-that is merely pruned less far. Side branches that leave the chain below that height are forgotten first.
+Each transaction replaces a group of bodies with their statement stubs, and raises the height below which the
+node neither serves bodies nor reorganises. A crash thus leaves a valid store that is only pruned less far.
+Side branches that fork below that height are deleted first.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ from .replace import compact
 from .verify_index import decoded
 
 KEEP_MIN: Final = 1
-"""The tip's body always stays."""
+"""Fewest recent blocks that keep their bodies: the tip is never pruned."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pruning:
-    """What was dropped."""
+    """The result of pruning a store."""
 
     height: int
     pruned_below: int
@@ -44,9 +44,10 @@ class Pruning:
 
 
 def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress = silent) -> Pruning:
-    """Keep the bodies of block 0 and of the last `keep` blocks of the store in `folder`.
+    """Prune the store in `folder`, keeping the bodies of block 0 and of the last `keep` blocks.
 
-    `shrink`: then write the file anew without the room that was freed. Raises MaintenanceRefused, StoreError.
+    With `shrink`, the file is then rewritten to release the freed space. Raises MaintenanceRefused or
+    StoreError.
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:
@@ -58,7 +59,7 @@ def prune(folder: Path, keep: int, *, shrink: bool = False, progress: Progress =
 
 
 def prune_store(store: Store, keep: int, *, progress: Progress = silent) -> Pruning:
-    """See :func:`prune`; on a store that is open."""
+    """Prune an open store, keeping the bodies of block 0 and of the last `keep` blocks."""
     with store.read() as reader:
         top = reader.count(Table.ACTIVE) - 1
         before = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
@@ -105,7 +106,7 @@ def _drop(start: int, stop: int) -> Callable[[Writer], int]:
 
 
 def _dead_branches(reader: Reader, below: int) -> list[bytes]:
-    """Return the blocks off the chain that leave it below the last block that can be the fork point."""
+    """Return the hashes of side-branch blocks that fork too low to be connected after pruning below `below`."""
     headers = sorted(
         (SealedHeader.decode(row[:-1]) for _, row in reader.scan(Table.HEADERS)), key=lambda item: item.height
     )

@@ -1,8 +1,7 @@
-"""`db reindex`: build state, undo data and indexes anew from the stored headers and bodies.
+"""Implements `db reindex`, which rebuilds the state, undo data and indexes from the stored headers and bodies.
 
-Owns the job. It is all or nothing: a new data file is made beside the old one, every block goes through every
-rule again, and one rename puts the new file in place. What does not read back, or breaks a rule, is left out
-and named; the node fetches it again from its peers.
+Every block is validated again into a new data file, which then replaces the old one atomically. Blocks that
+are unreadable or invalid are left out and reported, and the node downloads them again from its peers.
 """
 
 from __future__ import annotations
@@ -30,22 +29,22 @@ from .progress import STEP_ROWS, Progress, silent
 from .replace import new_file
 
 NAMED_MAX: Final = 20
-"""Things left out that are named one by one."""
+"""Most omitted items that the report lists individually."""
 
 
 @dataclass(slots=True)
 class Reindexed:
-    """What the new file holds, and what it lacks."""
+    """The result of a reindex: the new tip, and the items that had to be left out."""
 
     height: int = 0
     tip: bytes = b""
     side_blocks: int = 0
     left_out: int = 0
     named: list[str] = field(default_factory=list)
-    """Why, for the first things that were left out."""
+    """A description and reason for each of the first `NAMED_MAX` omitted items."""
 
     def leave_out(self, what: str, error: object) -> None:
-        """Note something that was not taken over."""
+        """Record that an item was not copied to the new store, and why."""
         self.left_out += 1
         if len(self.named) < NAMED_MAX:
             self.named.append(f"{what}: {error}")
@@ -53,7 +52,7 @@ class Reindexed:
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
-    """The headers of the old file: the way to its tip, other blocks, and refused ones."""
+    """The old store's headers, grouped into the active chain (`path`), side branches and invalid blocks."""
 
     path: list[SealedHeader]
     side: list[SealedHeader]
@@ -63,8 +62,8 @@ class _Stored:
 def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
     """Rebuild the store in `folder`.
 
-    Raises StoreLocked, StoreCorrupt (pages that cannot be read), MaintenanceRefused (no store, pruned, no
-    room) or StoreError; the old file is then as it was.
+    Raises StoreLocked, StoreCorrupt (unreadable pages), MaintenanceRefused (no store, pruned, no disk space)
+    or StoreError. The old file is then unchanged.
     """
     with alone(folder):
         check_file(folder)
@@ -97,7 +96,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
             progress("blocks", number, total)
     _advance(chain, done)
     progress("blocks", total, total)
-    # Blocks off the chain are kept, not followed: the node decides that under its own limits.
+    # Side branches are stored but not connected: the node chooses between them under its own limits.
     for sealed in stored.side:
         done.side_blocks += _feed(chain, reader, sealed, done)
     target.transact(chain.flush_pending)
@@ -132,13 +131,13 @@ def _read_headers(reader: Reader, done: Reindexed) -> _Stored:
     side = [sealed for key, sealed in headers.items() if key not in on_path and sealed.height > 0]
     side.sort(key=lambda sealed: sealed.height)
     if not path or path[0].height != 1:
-        # The way to the tip is broken: whatever is sound is fed in order of height.
+        # The chain to the tip is broken, so add all readable blocks in order of height.
         path, side = sorted([*path, *side], key=lambda sealed: sealed.height), []
     return _Stored(path, side, refused)
 
 
 def _feed(chain: ChainState, reader: Reader, sealed: SealedHeader, done: Reindexed) -> bool:
-    """Hand a block to the new chain; tell whether it was taken."""
+    """Add a block from the old store to the new chain, and return whether it was accepted."""
     try:
         chain.accept_header(sealed, now_ms=sealed.header.time_ms)
         data = reader.get(Table.BODIES, sealed.hash) or b""
@@ -159,7 +158,7 @@ def _advance(chain: ChainState, done: Reindexed) -> None:
 def _copy_rest(
     reader: Reader, writer: Writer, refused: list[SealedHeader], checkpoint: int, done: Reindexed
 ) -> None:
-    """Take over what the chain does not say: refused headers, promises, peers and a checkpoint in force."""
+    """Copy the data that blocks do not determine: invalid headers, mempool, peers, bans and checkpoint height."""
     for sealed in refused:
         writer.put(Table.HEADERS, sealed.hash, sealed.encode() + bytes([HEADER_FLAG_INVALID]))
     for leaf, data in reader.scan(Table.MEMPOOL):

@@ -1,6 +1,6 @@
-"""Putting a new data file in the place of a store's: one rename, so that a crash leaves the old or the new one.
+"""Replaces a store's data file with one atomic rename, so that a crash leaves either the old or the new file.
 
-Owns the folder next to the data file in which the new one is made. The caller holds the instance lock.
+The caller must hold the store's instance lock.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .damage import MaintenanceRefused, StoreDamage
 from .offline import ReadOnlyStore
 
 WORK_NAME: Final = "rebuild"
-"""Folder inside the store's; what an interrupted run left there is removed by the next."""
+"""Subfolder of the store in which the new data file is built. The next run removes any leftovers."""
 
 FILE_MODE: Final = 0o600
 
@@ -44,13 +44,13 @@ def new_file(folder: Path) -> Iterator[Path]:
 
 
 def compact(folder: Path) -> None:
-    """Write the store's live pages to a new file and put it in the old one's place."""
+    """Rewrite the store's data file without its free pages."""
     with new_file(folder) as work, ReadOnlyStore.open(folder) as store:
         store.copy_to(work)
 
 
 def require_room(folder: Path, size_bytes: int) -> None:
-    """Refuse a job that needs more disk than there is; MaintenanceRefused."""
+    """Raise MaintenanceRefused if the disk of `folder` has less than `size_bytes` free."""
     disk = os.statvfs(folder)
     free = disk.f_bavail * disk.f_frsize
     if free < size_bytes:
@@ -60,7 +60,7 @@ def require_room(folder: Path, size_bytes: int) -> None:
 
 
 def sync_file(path: Path) -> None:
-    """Make a file's content durable, and the file its owner's alone."""
+    """Flush a file to disk, and make it accessible only to its owner."""
     descriptor = os.open(path, os.O_RDWR)
     try:
         os.fchmod(descriptor, FILE_MODE)

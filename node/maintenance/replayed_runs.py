@@ -1,7 +1,7 @@
-"""The records of a chain that is connected again from block 0, as the blocks commit to them.
+"""Rebuilds the record index's runs while `db verify` replays the chain from block 0.
 
-Owns the pixel hashes of the runs that may still be merged; memory holds no others. What was let go of is read from the
-store that is being checked, whose runs hold the same records.
+Blocks commit to the roots of these runs. To bound memory, the pixel hashes of large runs are dropped, and
+read from the store being checked if they are needed again.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from ..store.port import Reader
 from ..store.record_runs.trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.FAN
-"""Of eight runs that are merged, one may be larger than this, but not all."""
+"""Runs with more rows than this are dropped from memory, because eight of them could not be merged."""
 
 
 class ReplayedRuns:
-    """A `consensus.record_runs.RunSource` that grows with the chain."""
+    """A `consensus.record_runs.RunSource` that is extended block by block during a replay."""
 
     def __init__(self, reader: Reader) -> None:
-        """Start below block 1; `reader` is the store with the whole chain."""
+        """Start with no records. `reader` reads the store that contains the whole chain."""
         self._reader = reader
         self._live: list[Run] = []
         self._hashes: dict[int, bytes] = {}
-        """By the first height of the run, joined in order."""
+        """The sorted, concatenated pixel hashes of each run in memory, by the run's first height."""
 
     def add(self, height: int, pixel_hashes: Iterable[bytes]) -> None:
-        """Take the records of a block that was connected."""
+        """Add the pixel hashes of a newly connected block, and merge the runs that are due."""
         hashes = sorted_hashes(pixel_hashes)
         if not hashes:
             return

@@ -1,11 +1,11 @@
-"""`db rollback`: take the active chain back to a height; the node fetches what is above again, or refuses it.
+"""Implements `db rollback`, which rewinds the active chain to a given height.
 
-Owns the transactions. Each takes a group of blocks off the tip, keeps their statements among the acknowledged
-ones, and forgets headers, bodies and undo data above the new tip. A crash between two groups leaves a whole
-chain with a tip in between.
+Each transaction disconnects a group of blocks, returns their statements to the stored mempool, and deletes
+their headers, bodies and undo data. A crash between two groups leaves a valid chain with an intermediate tip.
+The node later downloads the blocks again, unless the first was marked invalid.
 
-Some statements do not stay, or the next block would hold them again: those that the operator names, and, with a refused
-block, what administrators decided in it.
+Some statements are discarded so that the next block does not contain them again: those that the operator
+names, and the administrators' decisions in a block that is marked invalid.
 """
 
 from __future__ import annotations
@@ -33,20 +33,20 @@ from .offline import require_store
 from .progress import Progress, silent
 
 DECISIONS: Final = frozenset({Kind.ROLE_PROPOSAL, Kind.ROLE_APPROVAL, Kind.PROTOCOL_UPGRADE})
-"""What can stop a chain. Whoever said it signs something else instead, or the same again."""
+"""Kinds of statement that can halt a chain. They are discarded with a refused block, and must be signed again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rollback:
-    """What was taken back."""
+    """The result of a rollback."""
 
     height: int
     tip: bytes
     blocks: int
     statements: int
-    """Statements that are in the mempool's rows again."""
+    """Number of statements returned to the mempool."""
     dropped: tuple[bytes, ...] = ()
-    """Ids of those that are not, ascending."""
+    """Ids of the statements that were discarded, in ascending order."""
 
 
 def roll_back(
@@ -60,9 +60,9 @@ def roll_back(
 ) -> Rollback:
     """Make block `height` the tip of the store in `folder`.
 
-    `refuse`: keep the header of the block above, marked as refused, so that the node does not go there again, and
-    forget what administrators decided in it. `force`: go below a checkpoint that was accepted. `drop`: ids of
-    statements to forget, of the blocks taken off or of the mempool. Raises MaintenanceRefused or StoreError.
+    `refuse` marks the next block as invalid, so that the node does not connect it again, and discards the
+    administrators' decisions in it. `force` allows going below an accepted checkpoint. `drop` lists the ids
+    of statements to discard from the removed blocks or the mempool. Raises MaintenanceRefused or StoreError.
     """
     require_store(folder)
     with LmdbStore.open(folder) as store:
@@ -78,7 +78,7 @@ def roll_back_store(
     drop: Collection[bytes] = (),
     progress: Progress = silent,
 ) -> Rollback:
-    """See :func:`roll_back`; on a store that is open."""
+    """Make block `height` the tip of an open store. The options are those of :func:`roll_back`."""
     with store.read() as reader:
         top = reader.count(Table.ACTIVE) - 1
         _check_height(reader, height, top, force=force)
@@ -94,7 +94,7 @@ def roll_back_store(
         statements += store.transact(_take_back(current, lowest, last=height, refuse=refuse, dropped=dropped))
         current = lowest
         progress("blocks", top - current, top - height)
-    # Also those that waited, and those whose rows outlive their block for a while.
+    # The stored mempool may have them too, either unconfirmed or recently confirmed.
     store.transact(lambda writer: _drop_rows(writer, dropped))
     if force:
         store.transact(_lower_checkpoint)
@@ -106,7 +106,7 @@ def roll_back_store(
 
 
 def _found(reader: Reader, heights: Iterable[int], wanted: Collection[bytes]) -> set[bytes]:
-    """Return the ids to drop; MaintenanceRefused when one is nowhere to be found."""
+    """Return `wanted` as a set. Raises MaintenanceRefused if an id is in neither these blocks nor the mempool."""
     missing = set(wanted)
     if missing:
         missing -= {item.id for _, item in _waiting(reader)}
@@ -129,7 +129,7 @@ def _statements(reader: Reader, height: int) -> tuple[Statement, ...]:
 
 
 def _waiting(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
-    """Yield the rows of the mempool as far as they can be read; the node removes the others."""
+    """Yield the stored mempool statements, skipping undecodable rows, which the node deletes at start-up."""
     for leaf, row in reader.scan(Table.MEMPOOL):
         with suppress(DecodeError):
             yield leaf, Statement.decode(row)
@@ -142,7 +142,7 @@ def _drop_rows(writer: Writer, dropped: Collection[bytes]) -> None:
 
 
 def _off_chain(reader: Reader, height: int) -> Iterator[bytes]:
-    """Yield blocks above a height that are off the chain; a refusal of the block right above it stays."""
+    """Yield the hashes of side-branch blocks above `height`, except invalid ones at `height + 1`."""
     for key, row in reader.scan(Table.HEADERS):
         sealed = SealedHeader.decode(row[:-1])
         is_refusal = row[-1] == HEADER_FLAG_INVALID and sealed.height == height + 1

@@ -1,7 +1,7 @@
-"""The process that uses a store, as another process of the same machine finds and ends it.
+"""Finds and stops the local process that has a store open.
 
-Owns the certainty that it is the right one: the number in the lock file may belong to another container's process, and
-mean somebody else here.
+The process id in the lock file may come from another container and mean a different process here. A process
+is therefore signalled only if it really has the lock file open.
 """
 
 from __future__ import annotations
@@ -24,20 +24,20 @@ NODE_WORDS: Final = (b"node", b"start")
 
 
 def user_of(store: Path) -> str | None:
-    """Return who uses a store, as its lock names it (`process 12`); None when nobody does."""
+    """Return a description of the process that has the store open, such as `process 12`, or None."""
     with _lock_file(store) as descriptor:
         if descriptor is None:
             return None
         text = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip()
         number = int(text) if text.isdigit() else 0
-        # Asking for the lock is the last resort: a node that starts at that moment would not get it.
+        # Try the lock only as a last resort: a node that starts at that moment would fail to get it.
         if not _has_open(number, descriptor) and _is_free(descriptor):
             return None
         return f"process {number}" if number else "another process"
 
 
 def api_address(layout: DataDir) -> str | None:
-    """Return where the node of a data directory says that its API listens, None while it does not run."""
+    """Return the API address from the data directory's run file, or None if the node is not running."""
     try:
         content = json.loads(layout.run_file.read_bytes())
     except (OSError, ValueError, RecursionError):
@@ -46,9 +46,10 @@ def api_address(layout: DataDir) -> str | None:
 
 
 def stop_node(store: Path, *, seconds: float) -> bool | None:
-    """Tell the node that uses a store to stop, and wait for its end; False when time is up, None when there is none.
+    """Send SIGTERM to the node that uses `store`, and wait up to `seconds` for it to exit.
 
-    Raises MaintenanceRefused when the store is used by something else, or by a process that cannot be seen from here.
+    Returns True if it exited, False on timeout, and None if no node is running. Raises MaintenanceRefused if
+    the store's user is not a node, or is in another container or machine.
     """
     user = user_of(store)
     if user is None:
@@ -93,7 +94,7 @@ def _is_free(descriptor: int) -> bool:
 
 @contextmanager
 def _process(number: int) -> Iterator[int | None]:
-    """Hold on to a process, so that its number cannot change hands; None when there is none."""
+    """Open a pidfd, which stays bound to the process even if its id is reused. Yield None if there is none."""
     try:
         descriptor = os.pidfd_open(number) if number else None
     except OSError:
@@ -106,7 +107,7 @@ def _process(number: int) -> Iterator[int | None]:
 
 
 def _has_open(number: int, lock: int) -> bool:
-    """Tell whether a process has the lock file open."""
+    """Return whether the process with id `number` has the lock file open."""
     wanted = os.fstat(lock)
     for path in Path(f"/proc/{number}/fd").glob("*"):
         with suppress(OSError):  # it was closed meanwhile

@@ -1,7 +1,4 @@
-"""A state on the side: its own LMDB file in a temporary folder, thrown away at the end.
-
-Owns the file. Nothing in it is durable, and its size is bounded by the disk, not by memory.
-"""
+"""Provides a temporary ledger state for `db verify`, in an LMDB file so that its size is not limited by memory."""
 
 from __future__ import annotations
 
@@ -19,10 +16,9 @@ MAP_BYTES: Final = 1 << 38
 
 
 class ScratchState:
-    """Every bucket of a state, to be changed freely. A `consensus.base.kv.StateReader`; made by :func:`scratch_state`."""
+    """A writable, temporary `consensus.base.kv.StateReader`. Create it with :func:`scratch_state`."""
 
     def __init__(self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database]) -> None:
-        """Work inside one transaction."""
         self._transaction = transaction
         self._databases = databases
 
@@ -31,7 +27,7 @@ class ScratchState:
         return self._transaction.get(key, db=self._databases[bucket])
 
     def put(self, bucket: Bucket, key: bytes, value: bytes, /) -> None:
-        """Keep `value` under `key`."""
+        """Store `value` under `key`."""
         self._transaction.put(key, value, db=self._databases[bucket])
 
     def rows(self, bucket: Bucket, /) -> Iterator[tuple[bytes, bytes]]:
@@ -40,7 +36,7 @@ class ScratchState:
             yield from cursor
 
     def apply(self, delta: Delta) -> None:
-        """Write a change set; ValueError when it does not replace what is here."""
+        """Apply a block's state changes. Raises ValueError if a change's old value differs from the current one."""
         for change in delta:
             if self.get(change.bucket, change.key) != change.old:
                 raise ValueError(f"change of {change.bucket} {change.key.hex()}: it replaces another value")
@@ -52,7 +48,7 @@ class ScratchState:
 
 @contextmanager
 def scratch_state() -> Iterator[ScratchState]:
-    """Open an empty state, removed at the end."""
+    """Open an empty temporary state, which is deleted when the `with` block ends."""
     with (
         temporary_folder() as folder,
         lmdb.Environment(

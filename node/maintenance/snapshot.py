@@ -1,10 +1,11 @@
-"""`db snapshot`: the chain up to one block as a file, and a store made from such a file without replaying it.
+"""Implements `db snapshot`: exports the chain to a file, and creates a store from it without replaying blocks.
 
-Owns both directions. The file is bound to a block hash and its state root. Import takes it only when every
-header links, has its work and its seal by a key that held the producer role, every body is the one its header
-commits to, the state's entries have the state root of the last header, and that header is the one the operator
-named. Whether that header is the network's, the operator knows; `db verify --level 4` replays the rest.
-A store made so has no undo data at or below the snapshot: it follows no reorganisation from below it.
+Import checks that the headers form a chain with valid work and authorised producers, that each body matches
+its header, that the state matches the last header's state root, and that this header is the one that the
+operator named. The operator must get that hash from a trusted source. `db verify --level 4` can replay the
+blocks later.
+
+An imported store has no undo data at or below the snapshot, so it cannot reorganise below that height.
 """
 
 from __future__ import annotations
@@ -51,12 +52,12 @@ _TARGET: Final = struct.Struct(">Q32s32s")
 _HISTORY_SIZE: Final = b"size"
 
 ENTRIES: Final = (*TREES, Bucket.RECORD_INDEX)
-"""Parts of the state that a snapshot holds; all others follow from these and the headers."""
+"""The state buckets that a snapshot contains. The others are rebuilt from these and the headers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """What a snapshot is bound to."""
+    """A summary of a snapshot file: its network, last block, state root and size."""
 
     network: bytes
     height: int
@@ -67,9 +68,9 @@ class Snapshot:
 
 
 def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Snapshot:
-    """Write the chain of the store in `folder` as of this moment to the new file `out`.
+    """Export the current chain of the store in `folder` to the new file `out`.
 
-    Works beside a running node. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
+    A node may be running. Raises MaintenanceRefused (no store, `out` exists) or StoreError.
     """
     if out.exists():
         raise MaintenanceRefused(f"{out} already exists; choose another name")
@@ -110,7 +111,7 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
 
 @dataclass(slots=True)
 class _Import:
-    """What was read of a snapshot before its bodies."""
+    """The genesis, headers and state entries read so far from a snapshot that is being imported."""
 
     genesis: Genesis
     tree: BlockTree
@@ -126,10 +127,10 @@ class _Import:
 def import_snapshot(
     folder: Path, file: Path, *, expected: bytes, network: bytes | None = None, progress: Progress = silent
 ) -> Snapshot:
-    """Make the store in `folder`, which must have none, from a snapshot of block `expected`.
+    """Create a store in `folder` from a snapshot whose last block has the hash `expected`.
 
-    `network`: the id that the data directory's genesis file has. Raises StoreLocked, SnapshotDamage (the
-    file is not what it claims), MaintenanceRefused (there is a store, another block or network) or StoreError.
+    `network` is the id from the data directory's genesis file, if it has one. Raises StoreLocked,
+    SnapshotDamage, MaintenanceRefused (a store exists, or another block or network) or StoreError.
     """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with InstanceLock.acquire(folder):
@@ -153,7 +154,7 @@ def import_snapshot(
 
 @contextmanager
 def _named(file: Path) -> Iterator[None]:
-    """Turn whatever does not hold inside into SnapshotDamage of the file."""
+    """Convert validation and decoding errors in the `with` block into `SnapshotDamage` that names `file`."""
     try:
         with at(str(file)):
             try:
@@ -251,7 +252,7 @@ def _add_entry(begun: _Import, content: bytes) -> None:
 
 
 def _write_state(writer: Writer, begun: _Import) -> None:
-    """Write entries, rebuilt trees, headers' frame and what META says; the state root must come out."""
+    """Write the state entries, their rebuilt trees, block 0 and the metadata, and check the state root."""
     for bucket, entries in begun.entries.items():
         writer.put_many(bucket, sorted(entries.items()))
     ancestors = [sealed.hash for sealed in begun.headers[:-1]]
@@ -277,7 +278,7 @@ def _write_state(writer: Writer, begun: _Import) -> None:
 
 
 def _check_sealers(store: LmdbStore, begun: _Import) -> None:
-    """Every sealing key held its role at its height: role entries keep all intervals."""
+    """Check that each header's producer had that role at its height. Role entries keep their whole history."""
     with store.read() as reader:
         state = StateView(reader)
         for sealed in begun.headers[1:]:
@@ -299,7 +300,7 @@ def _checked_block(begun: _Import, height: int, data: bytes) -> Block:
 
 
 def _write_blocks(writer: Writer, *, blocks: list[Block], with_runs: bool) -> None:
-    """Write blocks; the runs of a pruned store came as they are."""
+    """Write blocks and their indexes. `with_runs` is False for a pruned snapshot, which includes the record index."""
     for block in blocks:
         write_parts(writer, block)
         if with_runs:

@@ -1,8 +1,8 @@
-"""The part of a snapshot that stands for the bodies which a pruned store dropped.
+"""Exports and imports the part of a snapshot that represents pruned block bodies.
 
-Owns both directions. What was signed is checked like any body: it has the root that its header commits to. Of the dropped
-records, the pixel hashes are checked where the chain commits to them, since protocol version 2. Their file hashes are as
-true as whoever made the file.
+The remaining statements are checked against each header's body root. The pixel hashes of pruned records are
+checked where the chain commits to them, since protocol version 2. Their file hashes cannot be checked, and
+are taken on trust from the snapshot's author.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ from .verify import verify_reader
 from .verify_index import pruned_rows
 
 RUNS: Final = (Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
-"""Tables that go over as they are: their rows do not tell blocks apart."""
+"""The record index's tables. A pruned snapshot copies them whole, because their rows mix many blocks."""
 
 Frames = Iterator[tuple[Frame, bytes]]
 
 
 def write_dropped(reader: Reader, writer: SnapshotWriter, hashes: Sequence[bytes]) -> int:
-    """Write what the store keeps of its dropped bodies; return the height of the first whole one above block 0."""
+    """Export the remains of pruned bodies. Return the height of the first unpruned block above block 0."""
     below = int.from_bytes(reader.get(Table.META, PRUNED_KEY) or b"", "big")
     if not below:
         return 1
@@ -52,10 +52,11 @@ def _rows(reader: Reader, below: int) -> Iterator[Row]:
 
 
 def read_dropped(store: Store, headers: Sequence[SealedHeader], frames: Frames) -> tuple[int, Frames]:
-    """Write what stands for dropped bodies to a new store; return the first height above it, and the other frames.
+    """Import the remains of pruned bodies. Return the first unpruned height and the remaining frames.
 
     Raises:
-        DecodeError: it is not what the headers commit to.
+        DecodeError: a frame is malformed.
+        StoreDamage: a pruned body does not match its header.
     """
     rows: list[Row] = []
     height = 1
@@ -97,6 +98,6 @@ def _block_rows(sealed: SealedHeader, content: bytes) -> Iterator[Row]:
 
 
 def check_dropped(store: Store) -> None:
-    """Check every index of a finished store that has dropped bodies; raises StoreDamage."""
+    """Verify all indexes of a store imported from a pruned snapshot. Raises StoreDamage."""
     with store.read() as reader:
         verify_reader(reader, Verification(level=Level.INDEXES), silent, name="the snapshot")

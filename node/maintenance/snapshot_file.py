@@ -1,7 +1,6 @@
-"""The file format of a snapshot: a line, frames of one kind byte, a length and content, and a checksum.
+"""Reads and writes the snapshot file format: a magic line, then frames (kind, length, content), then a checksum.
 
-Owns the bytes only. What the frames hold is checked by `snapshot.py`; the checksum finds a copy that was cut or
-damaged, and proves nothing else.
+The checksum detects truncation and accidental damage only. `snapshot.py` verifies the frames' contents.
 """
 
 from __future__ import annotations
@@ -21,34 +20,34 @@ _FRAME: Final = struct.Struct(">BQ")
 
 
 class Frame(IntEnum):
-    """What a frame holds."""
+    """The kinds of frame in a snapshot file."""
 
     GENESIS = 1
     """Encoded genesis."""
     TARGET = 2
-    """Height u64, block hash, state root."""
+    """The snapshot's last block: height u64, block hash, state root."""
     HEADER = 3
-    """A sealed header, in order of height from 1."""
+    """A signed header. Headers come in order of height, starting at 1."""
     ENTRY = 4
     """MessagePack array of bucket name, key and value: an entry of the state."""
     BODY = 5
-    """A body, in order of height from 1."""
+    """A block body. Bodies come in order of height."""
     END = 6
     """SHA-256 of everything before this frame."""
     ROW = 7
-    """MessagePack array of table, key and value: what a pruned store keeps of the records that it dropped."""
+    """MessagePack array of table, key and value: an index row of pruned records."""
     DROPPED = 8
-    """What a pruned store keeps of a body, in order of height from 1; the first whole body follows the last of them."""
+    """A pruned body. These come in order of height from 1, before the complete bodies."""
 
 
 _KINDS: Final = frozenset(map(int, Frame))
 
 
 class SnapshotWriter:
-    """Writes frames and keeps their checksum."""
+    """Writes the frames of a snapshot file, and computes its checksum."""
 
     def __init__(self, file: BinaryIO) -> None:
-        """Start a file."""
+        """Write the magic line to `file`."""
         self._file = file
         self._digest = hashlib.sha256()
         self._write(MAGIC)
@@ -68,10 +67,10 @@ class SnapshotWriter:
 
 
 def read_frames(file: BinaryIO) -> Iterator[tuple[Frame, bytes]]:
-    """Yield (kind, content) up to the checksum, which is compared; raises DecodeError.
+    """Yield the (kind, content) of each frame, then verify the checksum. Raises DecodeError.
 
-    `file` must be seekable: reading a length that a frame claims reserves as much memory at once, so it is
-    compared with what the file has left first.
+    `file` must be seekable. Each frame's length is compared with the remaining file size before it is read,
+    so that a forged length cannot allocate much memory.
     """
     digest = hashlib.sha256()
     left = file.seek(0, os.SEEK_END)

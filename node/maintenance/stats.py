@@ -1,4 +1,4 @@
-"""`db stats`: how much of what a store holds. Reads beside a running node and changes nothing."""
+"""Implements `db stats`, which reports a store's contents and size. It only reads, so a node may be running."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .offline import ReadOnlyStore
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TableStats:
-    """One table: its rows and the pages that they take."""
+    """The row count, size and B-tree depth of one table."""
 
     name: str
     rows: int
@@ -25,7 +25,7 @@ class TableStats:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreStats:
-    """What a store holds at one moment."""
+    """Statistics on the contents and size of a store."""
 
     schema: int
     height: int
@@ -34,23 +34,23 @@ class StoreStats:
     base_height: int
     bodies: int
     records: int
-    """Registered images."""
+    """Number of image registrations."""
     runs: int
-    """Sorted runs of the record index that a look-up goes through."""
+    """Number of sorted runs in the record index, each of which a look-up may have to search."""
     file_bytes: int
     used_bytes: int
-    """Pages that hold something, meta pages included."""
+    """Size of the pages in use, including meta pages."""
     free_bytes: int
-    """Pages that the next transactions will use again."""
+    """Size of the free pages, which later transactions reuse."""
     map_bytes: int
     """How far the file can grow before the node enlarges its map."""
     readers: int
-    """Reads that are open now, this one included."""
+    """Number of LMDB reader slots in use, including this tool's."""
     tables: tuple[TableStats, ...]
 
 
 def read_stats(folder: Path) -> StoreStats:
-    """Count what the store in `folder` holds; raises as `ReadOnlyStore.open`."""
+    """Return statistics on the store in `folder`. Raises the same errors as `ReadOnlyStore.open`."""
     with ReadOnlyStore.open(folder) as store, store.read() as reader:
         tables = []
         with store.environment.begin() as transaction:

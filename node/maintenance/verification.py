@@ -1,7 +1,4 @@
-"""What `db verify` is asked for, shares between its parts, and reports.
-
-Owns the levels and the report; the checks are in the modules `verify…`.
-"""
+"""Defines the levels, the report and the shared context of `db verify`. The checks are in the `verify*` modules."""
 
 from __future__ import annotations
 
@@ -14,23 +11,23 @@ from .progress import Progress
 
 
 class Level(IntEnum):
-    """How much is checked."""
+    """The thoroughness of `db verify`. Each level includes the lower ones."""
 
     OPEN = 0
-    """The file opens, has this schema and a tip."""
+    """Check that the file opens, has the current schema and has a tip."""
     FILE = 1
-    """Every page; every header: hash, link, height, work, time, seal."""
+    """Check every LMDB page, and every header's hash, link, height, work, time and signature."""
     BODIES = 2
-    """Every body, statement, payload and signature, hashed again."""
+    """Check the hashes and signatures of every body and statement."""
     INDEXES = 3
-    """Every index row and all undo data and state, against bodies and state roots."""
+    """Check every index row, the undo data and the state against the bodies and state roots."""
     STATE = 4
-    """The state and the undo data of every block, computed again from block 0."""
+    """Recompute the state and undo data by replaying every block from block 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Check:
-    """One thing that was checked, and how much of it."""
+    """A line of the verification report: what passed, and how many items and bytes it covered."""
 
     level: int
     what: str
@@ -40,7 +37,7 @@ class Check:
 
 @dataclass(slots=True, kw_only=True)
 class Verification:
-    """What was checked; that it exists means that no damage was found."""
+    """The report of `db verify`. It is returned only if no damage was found."""
 
     level: Level
     network: bytes = b""
@@ -52,13 +49,13 @@ class Verification:
     not_checked: list[str] = field(default_factory=list)
 
     def note(self, level: Level, what: str, count: int, size_bytes: int | None = None) -> None:
-        """Add something that was checked and found sound."""
+        """Add a passed check to the report."""
         self.checks.append(Check(level=level, what=what, count=count, size_bytes=size_bytes))
 
 
 @dataclass(slots=True, kw_only=True)
 class Job:
-    """What the parts of a check share: one snapshot, the network, and what was found so far."""
+    """The context that the checks of `db verify` share: a store snapshot, the genesis and the report so far."""
 
     reader: Reader
     genesis: Genesis

@@ -1,8 +1,8 @@
-"""`db verify`: check a store that nobody writes, level by level, and say what was checked.
+"""Implements `db verify`, which checks a stopped node's store up to a chosen level and reports what it checked.
 
-Owns the order of the checks. Each level contains those below it; the first damage ends the check with `StoreDamage` or
-`StoreCorrupt`. Pages are walked before LMDB is given the file, so that damage cannot end the process. Rows that nothing
-commits to (peers, bans) are counted and named as not checked.
+The first damage ends the check with `StoreDamage` or `StoreCorrupt`. Pages are checked before LMDB opens the
+file, so that damage cannot crash the process. Rows that no hash covers (peers, bans) are reported as not
+checked.
 """
 
 from __future__ import annotations
@@ -45,14 +45,14 @@ META_KEYS: Final = frozenset(
     )
 )
 NOT_CHECKED: Final = (Table.PEERS, Table.BANS)
-"""Tables of what others said, or of the operator's own wishes: nothing commits to them."""
+"""Tables that cannot be verified, because no hash on the chain covers them."""
 
 
 def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Verification:
-    """Check the store in `folder` up to a level.
+    """Check the store in `folder` up to `level`.
 
-    Raises StoreLocked when a node runs on it, StoreDamage or StoreCorrupt at the first damage, StoreSchema,
-    and MaintenanceRefused when there is no store or bodies that the level needs were dropped.
+    Raises StoreLocked if a node is using it, StoreDamage or StoreCorrupt at the first damage, StoreSchema,
+    and MaintenanceRefused if there is no store or the level needs bodies that were pruned.
     """
     report = Verification(level=level)
     with alone(folder):
@@ -65,7 +65,7 @@ def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Ver
 
 
 def verify_reader(reader: Reader, report: Verification, progress: Progress, *, name: str) -> None:
-    """Check what one snapshot of any store holds, all but the pages of its file; raises as `verify_store`."""
+    """Run all checks except that of the file's pages on a snapshot of any store. Raises like `verify_store`."""
     job = _check_tip(name, reader, report, progress)
     for part in _parts(report.level):
         part(job)

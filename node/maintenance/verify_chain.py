@@ -1,4 +1,4 @@
-"""Levels 1 and 2 of `db verify`: headers and bodies against their hashes, seals and signatures."""
+"""Implements levels 1 and 2 of `db verify`, which check the hashes and signatures of headers and bodies."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from .verification import Job, Level
 
 
 def check_headers(job: Job) -> None:
-    """Check every header row, and that the active chain is one chain of them from block 0 to the tip."""
+    """Check every stored header, and that the active chain links from block 0 to the tip."""
     rows = job.reader.scan(Table.HEADERS)
     headers = sorted((_read_header(key, row) for key, row in rows), key=lambda item: item[0].height)
     genesis = genesis_block(job.genesis)[0]
@@ -57,7 +57,7 @@ def _read_header(key: bytes, row: bytes) -> tuple[SealedHeader, int]:
 
 
 def _check_one(job: Job, tree: BlockTree, sealed: SealedHeader, flags: int) -> None:
-    """Check one header. One whose parent is not stored is checked by itself: a node passes it over."""
+    """Check one header. If its parent is not stored, only its own work, signature and flags are checked."""
     check_seal(sealed, job.genesis.network_id)
     parent = tree.get(sealed.header.previous)
     if parent is not None:
@@ -70,7 +70,7 @@ def _check_one(job: Job, tree: BlockTree, sealed: SealedHeader, flags: int) -> N
 
 
 def _has_body(job: Job, header: Header) -> bool:
-    """Tell whether a body is here; of active blocks below the pruned height, what was kept of it."""
+    """Return whether a block's body is stored, or its pruned form if the block is below the pruned height."""
     if job.reader.get(Table.BODIES, header.hash) is not None:
         return True
     was_pruned = 0 < header.height < job.report.pruned_below
@@ -97,7 +97,7 @@ def _check_active(job: Job, headers: dict[bytes, tuple[SealedHeader, int]]) -> N
 
 
 def _check_marks(job: Job, tree: BlockTree) -> None:
-    """Check the chainwork that is kept of some active blocks; a mark of a block that left the chain counts for nothing."""
+    """Check the stored chainwork values of active blocks. Those of disconnected blocks are ignored."""
     for key, value in job.reader.scan(Table.META, start=WORK_PREFIX, stop=prefix_stop(WORK_PREFIX)):
         height = int.from_bytes(key[len(WORK_PREFIX) :], "big")
         node = tree.get(value[:HASH_BYTES])
@@ -110,7 +110,7 @@ def _check_marks(job: Job, tree: BlockTree) -> None:
 
 
 def check_bodies(job: Job) -> None:
-    """Hash every body again and check every statement; those of side branches need not keep all rules."""
+    """Check every body against its header, and validate the statements of active blocks and of the mempool."""
     on_chain = set(job.active)
     checkpoints = {0}
     statements = size = count = 0
@@ -152,7 +152,7 @@ def _check_body(job: Job, header: Header, data: bytes, *, is_active: bool) -> Bo
         check_same("body root", header.body_root, body.root())
         return body
     parent = job.reader.get(Table.HEADERS, header.previous)
-    # Without its parent (a side branch cut by a crash) the rule on empty blocks has nothing to compare with.
+    # A crash may have lost a side block's parent. The rule on empty blocks then has no time to compare with.
     parent_time_ms = SealedHeader.decode(parent[:-1]).header.time_ms if parent else 0
     check_body(header, body, job.genesis.params, parent_time_ms=parent_time_ms)
     if is_active:
@@ -170,7 +170,7 @@ def _checkpoint_height(statement: Statement) -> set[int]:
 
 
 def _check_pruned(job: Job) -> None:
-    """Check what was kept of dropped bodies: it has the body root, and every signature verifies."""
+    """Check that each pruned body matches its header's body root, and that its signatures are valid."""
     expected = max(job.report.pruned_below - 1, 0)
     check_count = job.reader.count(Table.PRUNED)
     if check_count != expected:
@@ -215,7 +215,7 @@ def _check_signature(job: Job, author: bytes, signature: bytes, statement_id: by
 
 
 def _check_checkpoint(job: Job, named: set[int]) -> None:
-    """The highest checkpoint ever in force was declared in a block that is or was connected here."""
+    """Check that the recorded checkpoint height lies between the state's checkpoint and the tip."""
     value = job.reader.get(Table.META, CHECKPOINT_KEY)
     stored = 0 if value is None else int.from_bytes(value, "big")
     accepted = StateView(job.reader).checkpoint()

@@ -1,4 +1,4 @@
-"""Level 3 of `db verify`, first half: every index row, in both directions."""
+"""Implements the index check of `db verify` level 3, which finds missing, wrong and extra index rows."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def decoded(body: Body) -> list[Checked]:
 
 
 def pruned_rows(height: int, block_hash: bytes, body: PrunedBody) -> Iterator[Row]:
-    """Return all index rows of a block but those that are made from the payloads of its batches."""
+    """Yield the index rows of a pruned block, except those that need its batches' payloads."""
     yield Table.ACTIVE, height_key(height), block_hash
     for index, stub in enumerate(body.stubs):
         place = Place(height, index).encode()
@@ -60,7 +60,7 @@ def read_body(reader: Reader, block_hash: bytes) -> Body:
 
 
 def check_indexes(job: Job) -> None:
-    """Derive every row from the bodies and look it up; then nothing else may be in the tables."""
+    """Recompute every index row from the bodies and compare it, then check that the tables have no extra rows."""
     counted: Counter[str] = Counter()
     runs = RunsCheck(job)
     last = len(job.active)
@@ -83,7 +83,7 @@ def check_indexes(job: Job) -> None:
 
 
 def _block_rows(job: Job, height: int, block_hash: bytes, runs: RunsCheck) -> Iterable[Row]:
-    """Return the rows of a block but those of its records, which `store.record_runs` takes."""
+    """Return the expected index rows of a block, and pass its records to `runs`, which checks them separately."""
     with at(f"index rows of block {block_hash.hex()}"):
         if 0 < height < job.report.pruned_below:
             kept = PrunedBody.decode(job.reader.get(Table.PRUNED, block_hash) or b"")
@@ -106,7 +106,7 @@ def _check_rows(reader: Reader, height: int, rows: Iterable[Row]) -> Counter[str
 
 
 def _check_dropped(job: Job, found: RowSum) -> Counter[str]:
-    """Rows of dropped payloads cannot be derived again: their sum was kept when they were dropped."""
+    """Check the index rows of pruned payloads against the checksum that was stored when they were pruned."""
     counted: Counter[str] = Counter()
     if not job.report.pruned_below:
         return counted

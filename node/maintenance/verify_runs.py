@@ -1,7 +1,6 @@
-"""Level 3 of `db verify`, the record index: each run made again from the bodies, and compared byte for byte.
+"""Checks the record index for `db verify` level 3, by rebuilding each run from the bodies and comparing it.
 
-Owns no other table. Rows of dropped bodies cannot be made again: of those the order is checked, and their sum,
-which was kept when they were dropped.
+Rows of pruned bodies cannot be rebuilt. Only their order and their stored checksum are checked.
 """
 
 from __future__ import annotations
@@ -26,10 +25,9 @@ if TYPE_CHECKING:
 
 
 class RunsCheck:
-    """Takes the records of the active chain block by block; :meth:`finish` says how many rows were checked."""
+    """Compares the stored record index with the active chain's records, which are added block by block."""
 
     def __init__(self, job: Job) -> None:
-        """Start at block 0."""
         self._job = job
         self._live = live_runs(job.reader)
         self._next = 0
@@ -38,10 +36,10 @@ class RunsCheck:
         self._waiting = 0
         self._chunks = dict.fromkeys(self._rows, 0)
         self.dropped = RowSum()
-        """Sum over the rows of dropped bodies."""
+        """Checksum over the stored index rows of pruned bodies."""
 
     def add(self, height: int, batches: tuple[PlacedRecords, ...]) -> None:
-        """Take the records of a block whose body is here."""
+        """Add the records of an unpruned block."""
         from ..store.record_runs.rows import block_rows  # noqa: PLC0415 - numpy
 
         if not batches:
@@ -51,12 +49,12 @@ class RunsCheck:
         self._end_block(height, count_rows(batches))
 
     def add_dropped(self, height: int, count: int) -> None:
-        """Take the number of records of a block whose body was dropped."""
+        """Add the record count of a pruned block."""
         if count:
             self._end_block(height, count)
 
     def finish(self) -> int:
-        """Check that the directory says what the chain leads to, and that no chunk is besides it."""
+        """Check the directory of runs and that there are no extra chunks. Return the number of rows checked."""
         rows = self._job.reader.scan(Table.RUNS)
         compare_rows("directory of runs", directory_of(self._leaves), rows)
         for table, chunks in self._chunks.items():
@@ -78,7 +76,7 @@ class RunsCheck:
             self._waiting = 0
 
     def _compare(self, table: Table, run: Run) -> None:
-        """Compare one run of one table with what its blocks have, and its chunks with how runs are cut."""
+        """Compare a stored run with the rows rebuilt from its blocks, and check how it is split into chunks."""
         import numpy as np  # noqa: PLC0415
 
         from ..store.record_runs.rows import chunks, heights_of, is_ascending, order_of  # noqa: PLC0415
@@ -107,9 +105,9 @@ class RunsCheck:
 
 
 def check_committed(reader: Reader) -> int:
-    """Compare what the chain commits to of its records with the rows; return how many runs that are.
+    """Check the run roots in the ledger state against the record index, and return the number of runs.
 
-    Raises StoreDamage. A network under protocol version 1 commits to none.
+    Raises StoreDamage. Under protocol version 1 the state has no run roots.
     """
     with at("record index of the state"):
         runs = [rooted.run for rooted in record_index(reader).runs()]
@@ -123,7 +121,7 @@ def check_committed(reader: Reader) -> int:
 
 
 def note_runs(job: Job, rows: int) -> None:
-    """Say in the report what was checked."""
+    """Check the run roots in the state, and add the record index's results to the report."""
     what = "record index: every run rebuilt from the bodies and compared, its directory, no extra rows"
     job.report.note(Level.INDEXES, what, rows)
     committed = "record index: the root of every run that the chain commits to"

@@ -1,8 +1,8 @@
-"""Levels 3 and 4 of `db verify`: state, trees and undo data against the state roots of the headers.
+"""Implements levels 3 and 4 of `db verify` for the ledger state, its Merkle trees and the undo data.
 
-Level 3 takes a copy of the stored state back block by block with the stored undo data. Every value that the
-undo data names is compared, the state root is compared with the header's at every height, and what is left at
-the bottom is rebuilt from its entries. Level 4 goes the other way: from block 0 up, computing everything again.
+Level 3 rewinds a copy of the state with the stored undo data. It compares every value that the undo data
+names, checks the state root at every height, and rebuilds the oldest state's trees from its entries. Level 4
+replays all blocks from block 0 instead.
 """
 
 from __future__ import annotations
@@ -28,38 +28,33 @@ _HISTORY_SIZE = b"size"
 
 
 class EveryLeaf:
-    """A set of leaves with every leaf in it: level 2 has verified all signatures before."""
+    """Marks every statement's signature as already verified during a replay, because level 2 has checked them."""
 
     def __contains__(self, leaf: object, /) -> bool:
-        """Tell that it is."""
         return True
 
     def get(self, _leaf: bytes, /) -> None:
-        """Tell that nothing else of it is known."""
+        """Return None, since no decoded statement is cached."""
 
 
 class DictNodes:
-    """Tree nodes in memory."""
+    """An in-memory store of Merkle tree nodes."""
 
     def __init__(self) -> None:
-        """Start empty."""
         self.rows: dict[bytes, bytes] = {}
 
     def get(self, key: bytes, /) -> bytes | None:
-        """Return a node."""
         return self.rows.get(key)
 
     def put(self, key: bytes, value: bytes, /) -> None:
-        """Keep a node."""
         self.rows[key] = value
 
     def delete(self, key: bytes, /) -> None:
-        """Forget a node."""
         self.rows.pop(key, None)
 
 
 def check_state(job: Job) -> None:
-    """Take the state back to the base with the undo data, and rebuild what is left from its entries."""
+    """Rewind a copy of the state to the store's oldest height, checking the undo data and every state root."""
     base, tip = job.report.base_height, job.report.height
     with scratch_state() as state:
         for bucket in Bucket:
@@ -98,7 +93,7 @@ def _header_root(job: Job, block_hash: bytes) -> bytes:
 
 
 def _check_base(job: Job, state: ScratchState, base: int) -> None:
-    """Rebuild all trees of the lowest state from its entries; at block 0 the genesis says what it is."""
+    """Check the fully rewound state: against the genesis at height 0, otherwise by rebuilding its trees."""
     place = f"state at height {base}"
     if base == 0:
         delta = genesis_block(job.genesis)[1]
@@ -122,7 +117,7 @@ def _check_base(job: Job, state: ScratchState, base: int) -> None:
 def rebuild_trees(
     entries: dict[Bucket, dict[bytes, bytes]], ancestors: list[bytes]
 ) -> dict[Bucket, DictNodes]:
-    """Return the nodes of all trees over a state's entries and over the hashes of its ancestors."""
+    """Rebuild the state's Merkle trees from its entries, and the history tree from the block hashes `ancestors`."""
     nodes = {tree: DictNodes() for tree in (*TREES.values(), Bucket.HISTORY)}
     for bucket, tree in TREES.items():
         sparse.update(nodes[tree], {tree_key(key): value for key, value in entries[bucket].items()})
@@ -132,7 +127,7 @@ def rebuild_trees(
 
 
 def replay_state(job: Job) -> None:
-    """Connect every block again, from block 0 up, and compare undo data, state roots and the last state."""
+    """Replay every block from block 0, and compare the undo data, state roots and final state with the store."""
     genesis, tip = job.genesis, job.report.height
     with scratch_state() as state:
         state.apply(genesis_block(genesis)[1])

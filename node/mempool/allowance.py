@@ -1,15 +1,14 @@
-"""How many submitted statements may wait: about as many as the chain seals in a few seconds.
+"""Throttles this node's clients so that their backlog is about what the chain confirms in a few seconds.
 
-Owns the measure of what blocks took lately, and who may still hand something in. It is about what this node's
-submitters bring; what other nodes took comes by relay and is bounded by the pool's own limits.
+Statements relayed by peers are not throttled here; the pool's own limits bound them.
 
-Room that a block makes is seen by every node at once. If each filled it, the network would take many times what it
-seals. So a node goes by the part of the blocks that it brought itself: its submitters may have waiting what of it is
-sealed in a few seconds, and a little more. Whoever asks for more than others lets all wait longer, so that all
-nodes' parts fall, and the little more brings the smaller ones up: in the end all that ask have the same part.
+Every node sees the space that a block frees. If each filled it, the network would accept many times what it
+can confirm. A node therefore measures how fast its *own* clients' statements are confirmed, and allows a few
+seconds' worth plus a small constant. A node that takes more than its share slows everyone down, which lowers
+all allowances, while the constant lifts the small ones. Busy nodes thus converge on equal shares.
 
-The same holds for the authors of one node: when its room is used up, those with fewer statements than the others may
-still hand in, so that one busy author keeps nobody else out.
+Authors on one node share in the same way. When the allowance is used up, authors with fewer waiting
+statements than the others may still submit, so one busy author cannot lock the others out.
 """
 
 from __future__ import annotations
@@ -21,27 +20,30 @@ from math import ceil
 from typing import Final
 
 BACKLOG_SECONDS: Final = 2.5
-"""What waits is sealed in about this time, or in `BACKLOG_SPACINGS` block times where those are longer."""
+"""Target time for confirming the backlog. `BACKLOG_SPACINGS` block intervals apply instead if they are longer."""
 BACKLOG_SPACINGS: Final = 2
 OWN_MIN: Final = 32
-"""Statements that the submitters of a node may have waiting, and as many more as the rest of this table says."""
+"""Number of waiting statements that a node's clients are always allowed, before rate-based additions."""
 IDLE_STATEMENTS: Final = 256
-"""Statements that a network takes at once in which little was sealed lately, in `IDLE_SECONDS`."""
+"""Extra burst of statements allowed on an idle network.
+
+It is reduced by the statements confirmed in the last `IDLE_SECONDS`, and by those waiting from other nodes.
+"""
 IDLE_SECONDS: Final = 10.0
 CROWD: Final = 4.0
-"""When this many times what should wait is waiting, whoever brought it, nothing more is taken from submitters."""
+"""Clients are refused when the whole pool, including relayed statements, reaches this multiple of its target."""
 RESERVE: Final = 0.5
-"""Room, as a share of a node's own, that only authors with few statements may use."""
+"""Extra capacity reserved for authors with few waiting statements, as a fraction of the node's allowance."""
 RATE_BLOCKS: Final = 6
-"""Blocks from which rates are measured."""
+"""Number of recent blocks over which confirmation rates are measured."""
 RATE_SECONDS_MIN: Final = 1.0
-"""Blocks of a catch-up come in no time and tell no rate."""
+"""Shortest period over which a rate is measured, because blocks arrive almost at once during catch-up."""
 RETRY_SECONDS_MAX: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
 class _Sealed:
-    """Statements that left the pool with a block, and those of them that this node's submitters brought."""
+    """The number of statements that one block confirmed: in total, and from this node's clients."""
 
     at: float
     all: int
@@ -50,36 +52,36 @@ class _Sealed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limits:
-    """How much may wait at some moment."""
+    """The current limits on waiting statements, beyond which clients are asked to retry later."""
 
     own: int
-    """Of what this node's submitters bring."""
+    """Most waiting statements from this node's clients."""
     all: int
-    """Whoever brought it, before this node's submitters may bring more."""
+    """Pool size, including relayed statements, at which this node's clients are refused."""
     retry_seconds: int
-    """Until there is room for more, if blocks go on as they do."""
+    """Estimated time until more statements are accepted, at the current confirmation rate."""
 
 
 class Allowance:
-    """Tells how many more statements submitters may hand in. Times are those of one monotonic clock, in seconds."""
+    """Computes how many more statements clients may submit. All times are seconds on one monotonic clock."""
 
     def __init__(self, *, spacing_ms: int) -> None:
-        """For blocks about `spacing_ms` apart."""
+        """`spacing_ms` is the network's target interval between blocks."""
         self._seconds = max(BACKLOG_SECONDS, BACKLOG_SPACINGS * spacing_ms / 1_000)
         self._blocks: deque[_Sealed] = deque(maxlen=RATE_BLOCKS + 1)
         self._own: dict[bytes, bytes] = {}
-        """Leaf -> author of what this node's submitters brought and what waits."""
+        """The author of each waiting statement from this node's clients, by leaf hash."""
         self._authors: Counter[bytes] = Counter()
         self._own_left = 0
 
     def on_taken(self, leaf: bytes, author: bytes) -> None:
-        """A submitter's statement is in the pool."""
+        """Record that a client's statement entered the pool."""
         if leaf not in self._own:
             self._own[leaf] = author
             self._authors[author] += 1
 
     def on_left(self, leaf: bytes) -> None:
-        """A statement is not in the pool any more."""
+        """Record that a statement left the pool."""
         author = self._own.pop(leaf, None)
         if author is None:
             return
@@ -89,17 +91,17 @@ class Allowance:
             del self._authors[author]
 
     def on_block(self, statements: int, now: float) -> None:
-        """Note what was sealed; that which was this node's own has left the pool."""
+        """Record how many statements a block confirmed. Call `on_left` for the confirmed statements first."""
         self._blocks.append(_Sealed(now, statements, self._own_left))
         self._own_left = 0
 
     def keep(self, leaves: Container[bytes]) -> None:
-        """Let go of what is not among `leaves`: the pool was made anew."""
+        """Forget all statements that are not in `leaves`, after the pool has been rebuilt."""
         for leaf in [leaf for leaf in self._own if leaf not in leaves]:
             self.on_left(leaf)
 
     def rates(self, now: float) -> tuple[float, float]:
-        """Return how many statements the last blocks took per second, and how many of this node's own."""
+        """Return the recent confirmation rate in statements per second: in total, and for this node's clients."""
         if not self._blocks:
             return 0.0, 0.0
         seconds = max(now - self._blocks[0].at, RATE_SECONDS_MIN)
@@ -107,9 +109,9 @@ class Allowance:
         return sum(block.all for block in later) / seconds, sum(block.own for block in later) / seconds
 
     def limits(self, waiting: int, now: float) -> Limits:
-        """Return how much may wait at this moment, when `waiting` statements are in the pool."""
+        """Return the current submission limits, given that `waiting` statements are in the pool."""
         every, own = self.rates(now)
-        # Copied at once: the chain's thread appends while a handler's reads.
+        # Copy first: the writer thread may append while a request handler reads.
         blocks = list(self._blocks)
         lately = sum(block.all for block in blocks if now - block.at < IDLE_SECONDS)
         others = max(0, waiting - len(self._own))
@@ -123,9 +125,10 @@ class Allowance:
         )
 
     def room(self, author: bytes | None, limits: Limits, *, coming: int = 0) -> int:
-        """Return how many statements an author (None: whoever has most room) may hand in, 0 or less for none.
+        """Return how many more statements `author` may submit; 0 or less means none.
 
-        `coming`: others of this node's own that are on their way.
+        With `author` None, return the most that any author may submit. `coming` counts client statements that
+        are about to enter the pool.
         """
         own = len(self._own) + coming
         reserve = int(limits.own * (1 + RESERVE)) - own

@@ -1,19 +1,20 @@
-"""The mempool of a node with a store: what was acknowledged survives a crash.
+"""Stores acknowledged mempool statements in `Table.MEMPOOL`, so that they survive a crash.
 
-Owns the rows of `Table.MEMPOOL` (leaf -> statement) and their agreement with the pool. A statement is
-`queued` only after its row, and the rows of its author's earlier statements, were committed. A row stays
-until at least `KEEP_ROWS_BLOCKS` blocks lie on the one that confirmed its statement, or after which the chain had no
-place for it: what a chain refuses, the branch that comes back may take, and a crash in the middle of a
-reorganisation finds it at the next start, where every row is checked again. Only an expired statement's row
-goes at once. A row whose statement could be used once something before it arrives is parked: tried again with
-every new tip, the others after a reorganisation.
+A statement is reported as `queued` only after its row, and those of its author's earlier statements, are
+committed. All rows are validated again at start-up. When a statement leaves the pool, its row is handled in
+one of three ways:
 
-A reorganisation deeper than that returns statements that have no row any more: they get one again. The chain
-state marks in the reorganisation's own transaction which tip was left (`left_tip`); the mark goes when the rows
-are there, so a crash in between returns them at the next start.
+- *Buried*: the statement was confirmed or rejected. It is retried after a reorganisation, since another
+  branch may accept it.
+- *Parked*: the statement lacks a dependency or space. It is retried at every new tip.
+- Deleted at once: the statement has expired.
 
-Every call opens the tip's state itself, and writes after it let go of it (the store's port wants that). One
-thread at a time may call, the one that writes the chain state: then the tip cannot move in between.
+Buried and parked rows are deleted after at least `KEEP_ROWS_BLOCKS` blocks. A deeper reorganisation therefore
+returns statements that need new rows. Its transaction records the old tip under `LEFT_TIP_KEY`, and that key
+is removed once the rows are written, so a crash in between loses nothing.
+
+Each method closes its read of the tip before it writes, as the store requires. Only the thread that writes
+the chain state may call, so the tip cannot move in between.
 """
 
 from __future__ import annotations
@@ -48,11 +49,11 @@ from .pool import FIXABLE, Mempool
 from .trial import Tip
 
 PARKED: Final = FIXABLE | {"mempool-full", "sequence-gap", "follows-dropped"}
-"""Reasons that can pass; a row dropped for one of these stays."""
+"""Drop reasons that may be temporary. Such a statement stays stored and is retried at each new tip."""
 CONFIRMED: Final = "bad-sequence"
-"""Code of a stored statement whose sequence the chain has used: most likely it is confirmed."""
+"""Error code of a stored statement whose sequence number the chain has used, usually because it is confirmed."""
 EXPIRED: Final = "expired-statement"
-"""The one reason that a reorganisation does not undo: it does not lead to a lower height."""
+"""The only drop reason that is final: a reorganisation is not expected to lower the height and undo an expiry."""
 
 
 OpenTip = Callable[[], AbstractContextManager[Tip]]
@@ -61,31 +62,31 @@ OpenTip = Callable[[], AbstractContextManager[Tip]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Submission:
-    """The answer to one statement of a submission."""
+    """The outcome of submitting one statement."""
 
     statement: Statement
-    """The one that is held, when `queued`; else the one that was sent."""
+    """The mempool's copy of the statement if `queued`, otherwise the statement as it was submitted."""
     queued: bool
-    """It is durable here: acknowledged."""
+    """Whether the statement is acknowledged: it is in the mempool and on disk."""
     known: bool = False
     refusal: RuleViolation | MempoolRefusal | None = None
 
 
 class DurableMempool:
-    """A pool and the store in which its promises are kept."""
+    """A mempool that writes acknowledged statements to the store, so that they survive a restart."""
 
     def __init__(self, pool: Mempool, store: Store, open_tip: OpenTip) -> None:
         self.pool = pool
         self._store = store
         self.open_tip = open_tip
         self._rows: set[bytes] = set()
-        """Leaves that have a row."""
+        """Leaf hashes of all statements that have a stored row."""
         self._live: set[bytes] = set()
-        """Of these, what was in the pool when it was looked at last."""
+        """Leaf hashes of the stored statements that were in the pool at the last update."""
         self._buried: dict[bytes, int] = {}
-        """Leaf -> height of the tip when the chain was found to have used its sequence, or to refuse it."""
+        """Confirmed or rejected statements, retried after a reorganisation: leaf hash -> tip height when they left."""
         self._parked: dict[bytes, int] = {}
-        """Leaf -> height of the tip when it was parked."""
+        """Statements to retry at each new tip: leaf hash -> tip height when they left the pool."""
 
     @classmethod
     def open(
@@ -96,16 +97,16 @@ class DurableMempool:
         open_tip: OpenTip,
         limits: MempoolLimits = DEFAULT_LIMITS,
     ) -> Self:
-        """Reload what was acknowledged; what is no longer valid is dropped with its reason."""
+        """Create the mempool and reload its stored statements, dropping those that are no longer valid."""
         durable = cls(Mempool(params, network_id, limits), store, open_tip)
         durable._reload()
         return durable
 
     def submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
-        """Take in statements for a submitter; those that are `queued` in the answer are on disk.
+        """Add a client's statements. Those marked `queued` in the result are on disk.
 
-        Answers are in the order of `statements`. All rows are written in one transaction. When that fails,
-        the store's error is raised and nothing was acknowledged.
+        Results are in the order of `statements`. All rows are written in one transaction. If that fails, the
+        store's error is raised and nothing is acknowledged.
         """
         with self.open_tip() as tip:
             answers = self._admit_all(statements, tip)
@@ -115,11 +116,11 @@ class DurableMempool:
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
-        """Make statements durable that came from peers, as if they had been submitted here."""
+        """Store and acknowledge pooled statements that came from peers, as if a client had submitted them."""
         self._protect([leaf for leaf in leaves if leaf in self.pool])
 
     def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:
-        """Return statements that the next blocks can hold, in this order."""
+        """Select statements for the next `blocks` blocks, in an order in which they are valid."""
         params = self.pool.params
         with self.open_tip() as tip:
             return self.pool.select(
@@ -135,9 +136,9 @@ class DurableMempool:
             return self.pool.next_sequence(author, tip)
 
     def on_update(self, *, connected: Iterable[Block], disconnected: Iterable[Block]) -> tuple[Drop, ...]:
-        """Follow the chain to its present tip (see `Mempool.on_update`) and bring the rows up to date."""
+        """Update the pool (see `Mempool.on_update`) and the stored rows after a change of the tip."""
         gone = tuple(disconnected)
-        # What the chain had refused, or another statement displaced, may be free again on another branch.
+        # Statements that the old branch confirmed or rejected may be valid on the new one.
         buried = set(self._buried) if gone else set()
         waiting = self._read({*self._parked, *buried})
         deep = len(gone) > KEEP_ROWS_BLOCKS
@@ -157,7 +158,7 @@ class DurableMempool:
         return drops + tuple(drop for drop in tried if drop.leaf not in buried)
 
     def _admit_all(self, statements: Sequence[Statement], tip: Tip) -> list[Submission]:
-        """Admit in order. Whoever is told to wait is told so of all that follows, not that it has a gap."""
+        """Admit statements in order. After a `MempoolFull`, the author's later ones get it too, not a `SequenceGap`."""
         limits = self.pool.room(time.monotonic())
         told: dict[bytes, MempoolFull] = {}
         answers: list[Submission] = []
@@ -187,7 +188,7 @@ class DurableMempool:
         return Submission(statement=answer.statement, queued=False, refusal=self.pool.full())
 
     def _protect(self, leaves: Sequence[bytes]) -> None:
-        """Write the rows that make `leaves` durable, then acknowledge them."""
+        """Store the statements `leaves` and their authors' earlier ones, then acknowledge them."""
         rows = {
             item.leaf: item.encode()
             for item in self.pool.acknowledged_with(leaves)
@@ -200,9 +201,9 @@ class DurableMempool:
         self.pool.acknowledge(leaves)
 
     def _settle_rows(self, drops: Iterable[Drop], height: int, *, everything: bool) -> None:
-        """Bury, park or delete the rows of statements that left the pool.
+        """Decide for each stored statement that left the pool whether to delete it or when to retry it.
 
-        What is buried comes back with a reorganisation only; `everything` has it looked at, too.
+        Rows that are kept only for a reorganisation are examined only if `everything` is set.
         """
         reasons = {drop.leaf: drop.code for drop in drops if drop.leaf in self._rows}
         gone = set()
@@ -225,9 +226,10 @@ class DurableMempool:
         self._delete(gone | self._due(height))
 
     def _due(self, height: int) -> set[bytes]:
-        """Return what was buried or parked long enough, once the first of it can wait no longer.
+        """Return the leaf hashes of stored statements that left the pool long enough ago to be deleted.
 
-        Each table is in order of height, but for reorganisations.
+        To batch deletions, nothing is returned until the oldest is `SPARE_ROWS_BLOCKS` overdue. Both
+        dictionaries are ordered by height, except after a reorganisation.
         """
         tables = [table for table in (self._buried, self._parked) if table]
         if all(
@@ -254,7 +256,7 @@ class DurableMempool:
                 self._parked.pop(leaf, None)
 
     def _read(self, leaves: Iterable[bytes]) -> list[Statement]:
-        """Return stored statements, an author's in sequence."""
+        """Load stored statements by leaf hash, sorted by sequence number."""
         with self._store.read() as reader:
             values = [value for leaf in leaves if (value := reader.get(Table.MEMPOOL, leaf)) is not None]
         return sorted((Statement.decode(value) for value in values), key=lambda item: item.sequence)
@@ -282,7 +284,7 @@ class DurableMempool:
         self._forget_left_tip()
 
     def _forget_left_tip(self) -> None:
-        """Remove the mark of a deep reorganisation, once its statements have rows."""
+        """Delete the record of a deep reorganisation's old tip, once its statements are stored again."""
         with self._store.read() as reader:
             marked = reader.get(Table.META, LEFT_TIP_KEY) is not None
         if marked:
@@ -294,7 +296,7 @@ class DurableMempool:
 
 
 def _left_branch(reader: Reader, read: ReadBlock) -> tuple[Block, ...]:
-    """Return the blocks that a deep reorganisation took off before the pool could follow."""
+    """Return the blocks that a deep reorganisation disconnected if the node stopped before updating the mempool."""
     chain, found = ChainReader(reader), list[Block]()
     block_hash = reader.get(Table.META, LEFT_TIP_KEY)
     while block_hash is not None and reader.get(Table.BODIES, block_hash) is not None:

@@ -1,7 +1,7 @@
-"""The bounds of the mempool, what it answers when it takes or refuses, and why statements left it.
+"""Defines the mempool's size limits, its errors, and the results of adding and dropping statements.
 
-Owns one table of limits and the typed refusals. A statement that breaks a rule of the network is refused
-with that rule (`consensus.base.errors.RuleViolation`); the refusals here are about this pool at this moment.
+A statement that breaks a consensus rule is rejected with a `RuleViolation`. The errors here concern only the
+current contents of this node's pool.
 """
 
 from __future__ import annotations
@@ -16,36 +16,38 @@ MIB: Final = 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MempoolLimits:
-    """Every bound of a pool. Statements returned by a reorganisation have room of their own."""
+    """The size limits of a mempool. Statements that a reorganisation returns have a separate reserve."""
 
     bytes: int = 128 * MIB
-    """Encoded bytes of all statements."""
+    """Most bytes of encoded statements in the pool."""
     statements: int = 20_000
     author_bytes: int = 64 * MIB
     author_statements: int = 4_096
-    """Sequence numbers of one author that may wait at once."""
+    """Most statements of one author in the pool."""
     returned_bytes: int = 64 * MIB
-    """Room beyond `bytes` that only statements of disconnected blocks and reloaded ones may use."""
+    """Extra space beyond `bytes`, reserved for statements from disconnected blocks or reloaded from the store."""
     returned_statements: int = 20_000
-    """The same for `statements`."""
+    """Extra capacity beyond `statements`, reserved for statements from disconnected blocks or the store."""
     stalled_blocks: int = 16
-    """Blocks after which an author's next statement is dropped when it names something unknown."""
+    """Number of blocks after which an author's next statement is dropped if it still references an unknown one."""
     drops: int = 10_000
-    """Reasons of dropped statements that are remembered for receipts; the oldest go first."""
+    """Number of recently dropped statements whose reasons are remembered for receipts."""
 
 
 DEFAULT_LIMITS: Final = MempoolLimits()
 
 KEEP_ROWS_BLOCKS: Final = 64
-"""Confirmations after which a statement's row leaves the store: until then a crash in the middle of a
-reorganisation cannot lose it."""
+"""Confirmations after which a statement's stored mempool row may be deleted.
+
+Until then, a crash in the middle of a reorganisation cannot lose the statement.
+"""
 
 SPARE_ROWS_BLOCKS: Final = 16
-"""Further blocks for which a row may stay, so that rows of many blocks leave in one transaction."""
+"""Extra blocks for which a stored mempool row may remain, so that deletions are batched into few transactions."""
 
 
 class MempoolRefusal(Exception):
-    """The pool does not take a statement now; the statement itself may be sound."""
+    """The mempool cannot accept a statement now, although the statement may be valid."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(code, message)
@@ -61,7 +63,7 @@ class MempoolRefusal(Exception):
 
 
 class SequenceGap(MempoolRefusal):
-    """Earlier statements of the author are missing here; send those first."""
+    """The author's earlier statements are missing from the mempool, and must be submitted first."""
 
     def __init__(self, *, expected: int, got: int) -> None:
         super().__init__(
@@ -73,7 +75,7 @@ class SequenceGap(MempoolRefusal):
 
 
 class SequenceTaken(MempoolRefusal):
-    """Another statement of the author holds this sequence number in the pool."""
+    """The pool already has another statement of this author with the same sequence number."""
 
     def __init__(self, *, sequence: int, held: bytes, following: int) -> None:
         super().__init__(
@@ -100,27 +102,30 @@ class MempoolFull(MempoolRefusal):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Drop:
-    """Why a statement left the pool without being confirmed."""
+    """A record of why a statement left the pool without being confirmed."""
 
     id: bytes
     leaf: bytes
     author: bytes
     sequence: int
     code: str
-    """A rule of `consensus.base.errors.RULES`, or `evicted`, `mempool-full`, `sequence-gap`, `sequence-taken` or
-    `follows-dropped` (an earlier statement of the author was dropped)."""
+    """The reason for the drop, as an error code.
+
+    It is a rule of `consensus.base.errors.RULES`, or `evicted`, `mempool-full`, `sequence-gap`,
+    `sequence-taken` or `follows-dropped` (an earlier statement of the author was dropped).
+    """
     message: str
     height: int
-    """Height of the tip when it left."""
+    """Height of the tip when the statement was dropped."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Admitted:
-    """The answer to a statement that the pool holds."""
+    """The result of successfully adding a statement to the pool."""
 
     statement: Statement
-    """The one that is held; of the same id, but its signature may differ when `known`."""
+    """The pool's copy of the statement. If `known`, its signature may differ from the submitted one."""
     known: bool
-    """It was here before."""
+    """Whether the statement was already in the pool."""
     evicted: tuple[Drop, ...] = ()
-    """What had to leave for it."""
+    """The statements that were evicted to make space for this one."""

@@ -1,17 +1,15 @@
-"""The mempool itself: bounded, sequence-aware, without any I/O.
+"""Implements the in-memory mempool, which is bounded in size and does no I/O.
 
-Every author's statements wait in sequence order without a gap, starting at the sequence that the chain
-expects next. What comes in was checked in full: signature and payload, authority and expiry in the next
-block, sequence, and its effect on top of everything that waits already.
+Each author's statements are queued by sequence number without gaps, starting at the number that the chain
+expects next. A new statement is fully validated: signature, payload, role and expiry in the next block,
+sequence number, and its effect on top of all pooled statements.
 
-When the pool is full, a newcomer may displace statements that nobody was promised: always the highest
-sequence first, from the author that fills the most bytes, and only while that author would still fill at
-least as much as the newcomer's author. What was acknowledged (`acknowledge`) is never displaced; a pool full
-of it answers `MempoolFull` with the seconds to wait, and takes statements again as blocks confirm. Statements
-that a reorganisation returns, or that are reloaded from the store, have reserved room.
+When the pool is full, a new statement may evict unacknowledged ones. Eviction takes the highest sequence
+number of the author who uses the most bytes, as long as that author uses at least as much as the new
+statement's author would. Acknowledged statements are never evicted; if nothing can be evicted, `MempoolFull`
+says how long to wait. Statements returned by a reorganisation or reloaded from the store have reserved space.
 
-One thread at a time may change it; the inventory (`leaves`, `get`, `get_by_id`, iteration) may be read from
-another meanwhile. Every method that needs the state is given the tip.
+One thread at a time may change the pool, while others may use `leaves`, `get`, `get_by_id` and iteration.
 """
 
 from __future__ import annotations
@@ -42,14 +40,14 @@ from .selection import BlockRoom, select_statements
 from .trial import Pending, Tip, add_to, check_version
 
 FIXABLE = frozenset({"unknown-reference", "unknown-proposal"})
-"""Rules that another statement, still on its way, can satisfy."""
+"""Codes of rule violations that disappear once a missing statement arrives."""
 
 
 class Mempool:
-    """Statements that wait for a block."""
+    """The in-memory pool of valid statements that wait for a block."""
 
     def __init__(self, params: Params, network_id: bytes, limits: MempoolLimits = DEFAULT_LIMITS) -> None:
-        """Start empty. ValueError when one statement of the network's largest size would not fit."""
+        """Raises ValueError if `limits` are too small for one statement of the network's maximum size."""
         if min(limits.bytes, limits.author_bytes) < params.max_statement_bytes:
             raise ValueError(
                 f"mempool bytes: expected at least {params.max_statement_bytes} for the pool and an author, "
@@ -58,23 +56,23 @@ class Mempool:
         self.params = params
         self.limits = limits
         self.allowance = Allowance(spacing_ms=params.spacing_ms)
-        """How many submitted statements may wait."""
+        """Throttles submissions from this node's clients."""
         self.size_bytes = 0
         self.retry_after_seconds = max(1, -(-params.spacing_ms // 1_000))
         self._network_id = network_id
         self._entries: dict[bytes, Entry] = {}
         self.checked: dict[bytes, Checked] = {}
-        """What is known of every statement that is here, by leaf; only read elsewhere."""
+        """The validation result of each pooled statement, by leaf hash. Other classes must not change it."""
         self._by_id: dict[bytes, Entry] = {}
         self._authors: dict[bytes, AuthorQueue] = {}
         self._pending = Pending(params)
         self._arrivals = 0
         self._tip_hash: bytes | None = None
         self._stalled: dict[bytes, int] = {}
-        """Leaf of an author's next statement -> height at which it was first found unusable."""
+        """Tip height at which an author's next statement was first found to lack a dependency, by leaf hash."""
         self._drops: dict[bytes, Drop] = {}
 
-    # What is here
+    # Queries
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -87,11 +85,11 @@ class Mempool:
         return (entry.statement for entry in tuple(self._entries.values()))
 
     def leaves(self) -> tuple[bytes, ...]:
-        """Return the inventory in the order of arrival."""
+        """Return the leaf hashes of all statements in the order of arrival."""
         return tuple(self._entries)
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return a statement by leaf, H(header ‖ signature)."""
+        """Return the statement with this leaf hash, H(header ‖ signature), or None."""
         entry = self._entries.get(leaf)
         return None if entry is None else entry.statement
 
@@ -101,21 +99,21 @@ class Mempool:
         return None if entry is None else entry.statement
 
     def dropped(self, statement_id: bytes) -> Drop | None:
-        """Return why a statement left without being confirmed, as long as that is remembered."""
+        """Return why a statement was dropped, or None if it was not dropped recently."""
         return self._drops.get(statement_id)
 
     def next_sequence(self, author: bytes, tip: Tip) -> int:
-        """Return the sequence that the author's next statement must carry to be taken in."""
+        """Return the sequence number that the author's next statement must have."""
         queue = self._authors.get(author)
         return queue.following if queue else tip.state.next_sequence(author)
 
-    # Taking in
+    # Admission
 
     def backpressure(self, author: bytes | None, limits: Limits, *, coming: int = 0) -> MempoolFull | None:
-        """Return what a submitter is answered who has to wait, whatever it brings; None when it may hand in.
+        """Return the error for a client that must wait before submitting, or None if it may submit now.
 
-        `author`: whose statement it is, None when nobody knows yet; `limits`: what `room` told; `coming`: statements
-        of submitters that are on their way here.
+        `author` is None if it is not known yet. `limits` is the result of `room`. `coming` counts client
+        statements that are about to enter the pool.
         """
         crowded = len(self._entries) >= limits.all
         if not crowded and self.allowance.room(author, limits, coming=coming) > 0:
@@ -123,7 +121,7 @@ class Mempool:
         return self.wait(limits)
 
     def wait(self, limits: Limits) -> MempoolFull:
-        """Return what a submitter is answered who has to wait."""
+        """Return the `MempoolFull` error that asks a throttled client to retry later."""
         crowded = len(self._entries) >= limits.all
         return MempoolFull(
             what="statements" if crowded else "submitted statements",
@@ -132,17 +130,17 @@ class Mempool:
         )
 
     def room(self, now: float) -> Limits:
-        """Return how much submitters may have waiting at this moment, in monotonic seconds."""
+        """Return the current submission limits for clients. `now` is in monotonic seconds."""
         return self.allowance.limits(len(self._entries), now)
 
     def add(self, item: Statement | Checked, tip: Tip) -> Admitted:
-        """Take in one statement; a known id is answered the same way again.
+        """Validate and add one statement. Adding it again succeeds, with `known` set.
 
         Raises:
-            RuleViolation: the statement breaks a rule of the network in the next block.
-            SequenceGap: earlier statements are missing here.
-            SequenceTaken: the sequence is held by another statement.
-            MempoolFull: no room now.
+            RuleViolation: the statement would break a consensus rule in the next block.
+            SequenceGap: earlier statements of the author are missing.
+            SequenceTaken: another statement has this sequence number.
+            MempoolFull: the pool has no space now.
         """
         self._check_tip(tip)
         statement = item.statement if isinstance(item, Checked) else item
@@ -154,7 +152,7 @@ class Mempool:
     def _take(
         self, item: Statement | Checked, tip: Tip, room: Callable[[int], tuple[Entry, ...]]
     ) -> Admitted:
-        """Check everything, cheapest first, then evict what `room` names and add."""
+        """Validate a statement, cheapest checks first, then evict the entries that `room` returns and add it."""
         statement = item.statement if isinstance(item, Checked) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
@@ -203,7 +201,7 @@ class Mempool:
             )
 
     def _room_for(self, author: bytes, size: int) -> tuple[Entry, ...]:
-        """Return what must leave for `size` bytes of `author`; MempoolFull when nothing may."""
+        """Return the entries to evict so that `author` can add `size` bytes, or raise MempoolFull."""
         limits = self.limits
         queue = self._authors.get(author, AuthorQueue())
         if len(queue) >= limits.author_statements:
@@ -235,14 +233,14 @@ class Mempool:
         return tuple(victims)
 
     def full(self) -> MempoolFull:
-        """Return the answer to whoever has to wait until blocks make room."""
+        """Return the error for a pool that has reached its limit on the number of statements."""
         return self._full("statements", self.limits.statements)
 
     def _full(self, what: str, limit: int) -> MempoolFull:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[Entry, ...]:
-        """Room for returned and reloaded statements: nothing leaves for them, the reserve is theirs."""
+        """Check that a returned or reloaded statement fits into the reserve. Nothing is evicted for it."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -250,13 +248,13 @@ class Mempool:
             raise self._full("statements", limits.statements + limits.returned_statements)
         return ()
 
-    # Promises
+    # Acknowledgement
 
     def acknowledged_with(self, leaves: Iterable[bytes]) -> tuple[Statement, ...]:
-        """Return what must be durable before `leaves` are acknowledged.
+        """Return the statements that must be stored before `leaves` can be acknowledged.
 
-        That is the statements themselves and the same author's earlier ones, without which they would be
-        of no use after a restart.
+        They include each author's earlier statements, without which the later ones would be invalid after a
+        restart.
         """
         highest: dict[bytes, int] = {}
         for leaf in leaves:
@@ -271,7 +269,7 @@ class Mempool:
         )
 
     def acknowledge(self, leaves: Iterable[bytes]) -> None:
-        """Promise that these are kept until they are confirmed or become invalid."""
+        """Protect these statements from eviction until they are confirmed or become invalid."""
         for leaf in leaves:
             entry = self._entries.get(leaf)
             if entry is not None:
@@ -279,7 +277,7 @@ class Mempool:
                 queue.protected = max(queue.protected, entry.statement.sequence + 1)
 
     def restore(self, statements: Iterable[Statement], tip: Tip) -> tuple[Drop, ...]:
-        """Take in again what was kept in the store, an author's in sequence; return what does not fit."""
+        """Re-add statements from the store, each author's in sequence order. Return those that were dropped."""
         self._check_tip(tip)
         return self._retake(statements, tip)
 
@@ -293,10 +291,10 @@ class Mempool:
         tip: Tip,
         now: float | None = None,
     ) -> tuple[Drop, ...]:
-        """Move to another tip: confirmed statements leave, disconnected ones return, invalid ones drop.
+        """Update the pool for a new tip, and return the statements that were dropped.
 
-        `tip` is the new tip; the blocks may come in any order; `now`: monotonic seconds, for the allowance. Returns
-        what was dropped, with reasons.
+        Confirmed statements are removed, those of disconnected blocks return, and invalid ones are dropped.
+        The blocks may be in any order. `now`, in monotonic seconds, is used to measure the confirmation rate.
         """
         self._tip_hash = tip.hash
         drops: list[Drop] = []
@@ -321,7 +319,7 @@ class Mempool:
     def _returned(
         self, gone: Iterable[Block], confirmed: Collection[bytes], tip: Tip
     ) -> tuple[list[Statement], list[Drop]]:
-        """Return the statements of disconnected blocks, in order, as far as a pool can hold them at all."""
+        """Split the unconfirmed statements of disconnected blocks into those that fit into the pool and drops."""
         limits = self.limits
         bytes_left = limits.bytes + limits.returned_bytes
         count_left = limits.statements + limits.returned_statements
@@ -331,7 +329,7 @@ class Mempool:
             if item.id in confirmed:
                 continue
             if item.size_bytes > bytes_left or not count_left:
-                count_left = 0  # what follows may build on this one
+                count_left = 0  # later statements may depend on this one
                 full = self._full("bytes", limits.bytes + limits.returned_bytes)
                 lost.append(self._drop(item, tip, full.code, full.message))
                 continue
@@ -341,7 +339,7 @@ class Mempool:
         return returned, lost
 
     def _settle(self, queue: AuthorQueue, confirmed: set[bytes], tip: Tip) -> Iterator[Drop]:
-        """Let go of sequences that the chain has used."""
+        """Remove an author's statements whose sequence numbers the chain has used. Yield those that lost a conflict."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -350,7 +348,7 @@ class Mempool:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block holds another statement")
 
     def _rebuild(self, returned: list[Statement], tip: Tip) -> tuple[Drop, ...]:
-        """Put returned statements before those that waited: they have the lower sequences."""
+        """Refill the pool after a reorganisation. `returned` go first, since their sequence numbers are lower."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         promised = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
@@ -366,7 +364,7 @@ class Mempool:
         return drops
 
     def _retake(self, items: Iterable[Statement | Checked], tip: Tip) -> tuple[Drop, ...]:
-        """Take in what was here before; what another one must come before is tried again after it."""
+        """Re-add statements, retrying those with missing dependencies while there is progress. Return the drops."""
         drops: list[Drop] = []
         waiting = list(items)
         while True:
@@ -391,7 +389,7 @@ class Mempool:
         return tuple(drops)
 
     def _check_standing(self, queue: AuthorQueue, tip: Tip) -> tuple[Drop, ...]:
-        """Drop from the first statement on that can no longer enter the next block or one after it."""
+        """Drop an author's first statement that is expired, unauthorised or invalid, and all after it."""
         first = queue.entries[0].statement
         held = tip.state.roles_at(first.author, tip.height + 1)
         for index, entry in enumerate(queue.entries):
@@ -410,7 +408,11 @@ class Mempool:
         return ()
 
     def _on_unusable(self, queue: AuthorQueue, tip: Tip, error: RuleViolation) -> tuple[Drop, ...]:
-        """An author's next statement breaks a rule of its kind: wait for what cures that, but not for ever."""
+        """Drop an author's queue because its first statement is invalid.
+
+        If the statement only lacks a dependency, it is kept while that dependency is pooled, or for
+        `stalled_blocks`.
+        """
         entry = queue.entries[0]
         if error.code in FIXABLE and any(item in self._by_id for item in references(entry.checked)):
             return ()
@@ -421,7 +423,7 @@ class Mempool:
         return self._cut(queue, 0, tip, error.code, error.message)
 
     def _cut(self, queue: AuthorQueue, index: int, tip: Tip, code: str, message: str) -> tuple[Drop, ...]:
-        """Drop an author's statements from `index` on: without that one the others have a gap."""
+        """Drop an author's statement at `index` and all later ones, which would otherwise follow a gap."""
         cause = queue.entries[index].statement
         drops = []
         while len(queue) > index:
@@ -443,7 +445,7 @@ class Mempool:
         return self._drop(entry.statement, tip, "evicted", "the pool was full; it was not acknowledged here")
 
     def _forget(self, entry: Entry) -> None:
-        """Remove an entry that left its author's queue from everything else."""
+        """Remove an entry from the pool's indexes and totals, after it was taken off its author's queue."""
         del self._entries[entry.statement.leaf], self.checked[entry.statement.leaf]
         del self._by_id[entry.statement.id]
         self._pending.forget(entry.statement.leaf, entry.keys)
@@ -480,7 +482,7 @@ class Mempool:
         max_statements: int | None = None,
         max_author_bytes: int | None = None,
     ) -> tuple[Statement, ...]:
-        """Return statements that the next block can hold in this order; limits default to the network's."""
+        """Select statements for the next block, in a valid order. The limits default to the network's."""
         self._check_tip(tip)
         params = self.params
         room = BlockRoom(

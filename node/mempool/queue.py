@@ -1,7 +1,4 @@
-"""One author's waiting statements, in sequence and without a gap.
-
-Owns the order within an author and its byte count. It checks no rule.
-"""
+"""Keeps one author's pooled statements in sequence order and tracks their size. Validation happens in `pool`."""
 
 from __future__ import annotations
 
@@ -22,31 +19,30 @@ class Entry:
     checked: Checked
     size_bytes: int
     arrival: int
-    """Counts up with every statement taken in."""
+    """A counter that orders the pool's statements by arrival."""
     keys: tuple[Key, ...]
-    """What it would change, for `trial.Pending.forget`."""
+    """The state keys that the statement would write, for `trial.Pending.forget`."""
 
     @property
     def statement(self) -> Statement:
-        """The statement itself."""
         return self.checked.statement
 
 
 class AuthorQueue:
-    """Entries of one author; sequences are consecutive."""
+    """One author's mempool entries, with consecutive sequence numbers."""
 
     def __init__(self) -> None:
         self.entries: deque[Entry] = deque()
         self.size_bytes = 0
         self.protected = 0
-        """Sequences below this were acknowledged, or stand before one that was."""
+        """Statements with a lower sequence number than this are protected from eviction."""
 
     def __len__(self) -> int:
         return len(self.entries)
 
     @property
     def following(self) -> int:
-        """Sequence after the last entry; only for a queue that is not empty."""
+        """The sequence number after the last entry's. The queue must not be empty."""
         return self.entries[-1].statement.sequence + 1
 
     def append(self, entry: Entry) -> None:
@@ -55,19 +51,19 @@ class AuthorQueue:
         self.size_bytes += entry.size_bytes
 
     def pop_first(self) -> Entry:
-        """Remove the lowest sequence."""
+        """Remove and return the entry with the lowest sequence number."""
         entry = self.entries.popleft()
         self.size_bytes -= entry.size_bytes
         return entry
 
     def pop_last(self) -> Entry:
-        """Remove the highest sequence."""
+        """Remove and return the entry with the highest sequence number."""
         entry = self.entries.pop()
         self.size_bytes -= entry.size_bytes
         return entry
 
     def evictable(self) -> Iterator[Entry]:
-        """Yield what nobody was promised, highest sequence first."""
+        """Yield the unacknowledged entries, highest sequence number first."""
         for entry in reversed(self.entries):
             if entry.statement.sequence < self.protected:
                 return

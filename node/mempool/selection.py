@@ -1,7 +1,6 @@
-"""Choosing the statements of the next block: fair between authors, in sequence within each.
+"""Selects the mempool statements for the next block, taking turns between authors.
 
-Owns the order and the size limits. Every choice is tried on the state that the earlier ones leave, so the
-list as a whole is one that a block can hold.
+Each statement is applied to the state left by those selected before it, so the list as a whole is valid.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from .trial import Pending, Tip
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockRoom:
-    """What a block may hold."""
+    """The size limits of a block."""
 
     max_bytes: int
     max_statements: int
@@ -25,7 +24,7 @@ class BlockRoom:
 
 
 class _Line:
-    """One author's statements that are not chosen yet."""
+    """A cursor over one author's statements that have not been selected yet."""
 
     def __init__(self, queue: AuthorQueue, quota_bytes: int) -> None:
         self._rest: Iterator[Entry] = iter(queue.entries)
@@ -41,10 +40,10 @@ class _Line:
 def select_statements(
     queues: Iterable[AuthorQueue], pending: Pending, tip: Tip, room: BlockRoom
 ) -> tuple[Statement, ...]:
-    """Take one statement of each author in turn, the author that waits longest first.
+    """Select statements round-robin by author, starting with the author who has waited longest.
 
-    A statement that the state does not allow yet (it may name one that another author sends in this very
-    block) is tried again after the others; an author whose next statement does not fit is done.
+    A statement that is not valid yet is retried after the others, because it may reference one that is
+    selected later. An author whose next statement does not fit gets no more turns.
     """
     chosen: list[Statement] = []
     left_bytes = room.max_bytes

@@ -1,7 +1,7 @@
-"""Trying statements on top of the tip, by the network's own rules and without keeping the result.
+"""Applies pooled statements to an in-memory overlay of the tip's state, to check that they are valid together.
 
-Owns the changes that pooled statements would make, by statement, so that any of them can be taken back. It
-decides nothing: a statement that breaks a rule raises that rule.
+Changes are tracked per statement, so that any statement can be removed again. Nothing is written to the
+store.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from .limits import MempoolRefusal
 Key = tuple[Bucket, bytes]
 
 _PER_BLOCK: Final = frozenset({Bucket.HISTORY, Bucket.META_STATE})
-"""Written by every block, not by its statements."""
+"""Buckets that the block itself writes, not its statements."""
 
 OWN_SEALER: Final = "own-sealer"
 
 ALONE_SPACINGS: Final = 16
 ALONE_BLOCKS: Final = 64
-"""Whoever sealed all blocks for so many spacings, or so many in a row, seals alone."""
+"""A producer counts as the only active one after this many blocks in a row, or `ALONE_SPACINGS` block intervals."""
 
 
 def check_version(checked: Checked, transition: Transition) -> None:
-    """Refuse what only a later protocol version knows: in a block it would be a `bad-payload`.
+    """Reject a statement that uses fields of a later protocol version, which a block could not contain yet.
 
     Raises:
-        MempoolRefusal: the peer that handed it over may be blocks ahead, so it is not to blame.
+        MempoolRefusal: not a `RuleViolation`, because the sending peer may simply be ahead of this node.
     """
     first = first_version(checked.payload)
     if first > transition.version:
@@ -49,17 +49,21 @@ def check_version(checked: Checked, transition: Transition) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tip:
-    """The block on which the pool stands, with its state; valid only while the view is open."""
+    """The chain's tip and its state, as the mempool sees them. Valid only while the store read is open."""
 
     height: int
     hash: bytes
     state: StateView
     lone_sealer: bytes | None = None
-    """Who seals alone, if anybody does: no other producer is there to take in what that key's blocks may not hold."""
+    """The key of the only active producer, if there is just one.
+
+    Statements that this key's own blocks may not contain are rejected, since no other producer would mine
+    them.
+    """
 
 
 def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
-    """Return the key that alone sealed the last blocks, for long enough to expect no other producer's next."""
+    """Return the tip's producer if no other key has mined a block for a long time, otherwise None."""
     for count, node in enumerate(islice(tip.ancestors(), ALONE_BLOCKS), start=1):
         if not node.height or node.producer != tip.producer:
             return None
@@ -69,7 +73,7 @@ def lone_sealer(tip: HeaderNode, spacing_ms: int) -> bytes | None:
 
 
 def add_to(transition: Transition, checked: Checked) -> None:
-    """Apply one statement. An administrator who revokes the only producer at work is told so."""
+    """Apply one statement to `transition`, with a clearer error if it revokes the only active producer."""
     try:
         transition.add(checked)
     except RuleViolation as error:
@@ -97,15 +101,15 @@ class _Layered:
 
 
 class Pending:
-    """What a list of statements would change, one after the other, in the block after the tip."""
+    """The state changes that a sequence of unconfirmed statements would make in the next block."""
 
     def __init__(self, params: Params) -> None:
         self._params = params
         self._writes: dict[Key, dict[bytes, bytes | None]] = {}
-        """Key -> value by the leaf that writes it; the latest writer's value counts."""
+        """For each state key, the values written to it by leaf hash. The last write wins."""
 
     def begin(self, tip: Tip) -> Transition:
-        """Return a transition on top of the tip and all pending changes; authority is read from the tip."""
+        """Start a transition on top of the tip and all pending changes. Roles are read from the tip alone."""
         transition = Transition(
             _Layered(tip.state.reader, self._writes),
             self._params,
@@ -117,7 +121,7 @@ class Pending:
         return transition
 
     def keep(self, leaf: bytes, transition: Transition) -> tuple[Key, ...]:
-        """Add what `transition` changed under the name `leaf`; return the changed keys for `forget`."""
+        """Record the changes of `transition` for the statement `leaf`, and return the changed keys for `forget`."""
         keys = []
         for bucket, key, new in transition.state.overlay.changed():
             if bucket not in _PER_BLOCK:
@@ -132,7 +136,7 @@ class Pending:
         return self.keep(checked.statement.leaf, transition)
 
     def forget(self, leaf: bytes, keys: tuple[Key, ...]) -> None:
-        """Take back what `leaf` wrote. Later writers of the same keys keep their values."""
+        """Undo the writes of the statement `leaf`. Later writes to the same keys are kept."""
         for key in keys:
             written = self._writes[key]
             del written[leaf]
@@ -140,5 +144,4 @@ class Pending:
                 del self._writes[key]
 
     def clear(self) -> None:
-        """Take back everything."""
         self._writes.clear()

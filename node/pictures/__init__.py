@@ -1,1 +1,5 @@
-"""Image files of batches: kept by their hash, and fetched from peers."""
+"""Stores the image files of registered batches by hash, and exchanges them with peers.
+
+The chain contains only hashes. Files reach a node by upload (`uploaded`) or from peers (`fetching`, into the
+cache `fetched`). They are served unless the operator hides them or the chain says that they must be withheld.
+"""

@@ -1,6 +1,6 @@
-"""The images of a block's batches, as peers count them, which are encrypted, and which were withdrawn.
+"""Lists the image files of a block, in the order by which peers number them, and finds private and withdrawn ones.
 
-Owns what of the chain says that an image may be fetched. Reads one snapshot; call it in an executor.
+Calls may read the store, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ class BlockImages:
     time_s: int
     files: tuple[bytes, ...]
     private: frozenset[bytes]
-    """See `private_files`."""
+    """Hashes of the files that only private batches register. Nodes accept these only if they are encrypted."""
     withdrawn: frozenset[bytes]
-    """Those of withdrawn batches, and single ones that were withdrawn."""
+    """Hashes of the files that were withdrawn, individually or with their batch."""
 
 
 def block_files(body: Body) -> tuple[bytes, ...]:
@@ -36,7 +36,7 @@ def block_files(body: Body) -> tuple[bytes, ...]:
 
 
 def private_files(body: Body) -> frozenset[bytes]:
-    """Return those that private batches alone have: nodes keep and pass on such a file only if it is encrypted."""
+    """Return the hashes of a block's files that only private batches register. These must be encrypted."""
     if all(item.header.batch is None or item.header.batch.public for item in body.statements):
         return frozenset()
     found: dict[bool, set[bytes]] = {False: set(), True: set()}
@@ -47,7 +47,7 @@ def private_files(body: Body) -> frozenset[bytes]:
 
 
 def batch_files(statement: Statement) -> list[bytes]:
-    """Return the file hashes of a batch; none for every other statement."""
+    """Return the file hashes of a batch statement, or an empty list for any other statement."""
     if statement.header.batch is None:
         return []
     return ImageBatch.decode(statement.payload).records.file_hashes()
@@ -72,7 +72,7 @@ def images_at(chain: ChainReader, state: StateView, height: int) -> BlockImages 
 
 
 def _withdrawn(chain: ChainReader, state: StateView, batch: bytes, files: list[bytes]) -> Iterable[bytes]:
-    """Return the files of a batch that were withdrawn, with it or by themselves."""
+    """Return those of a batch's `files` that were withdrawn, individually or with the batch."""
     entry = state.stage(batch)
     if entry is not None and entry.retracted_height:
         return files

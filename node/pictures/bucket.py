@@ -1,7 +1,8 @@
-"""A prefix in S3-compatible storage, through s3fs: objects named `HEX[0:2]/HEX` by their SHA-256.
+"""Reads and writes image files in S3-compatible storage through s3fs, named `HEX[0:2]/HEX` by their SHA-256.
 
-Every failure of the server or the network is `StorageUnavailable`, never a missing file. After one, calls fail at once
-until `probe` succeeds, so that an outage does not tie up the node's threads. Calls block; make them in an executor.
+Any server or network failure raises `StorageUnavailable` and is never mistaken for a missing file. After a
+failure, calls fail immediately until `probe` succeeds, so that an outage does not tie up the node's threads.
+Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -14,14 +15,14 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final
 
 CLIENT_OPTIONS: Final = {"connect_timeout": 3, "read_timeout": 10, "retries": {"total_max_attempts": 2}}
-"""For botocore; times are in seconds. With its defaults, a request to a silent server takes minutes to fail."""
+"""Timeouts (in seconds) and retries for botocore, whose defaults take minutes to give up on a silent server."""
 
 _NAME: Final = re.compile(r"([0-9a-f]{2})/(\1[0-9a-f]{62})")
 _log = logging.getLogger(__name__)
 
 
 class StorageUnavailable(OSError):
-    """The image store did not answer, or refused. The message is fit for the public: the cause is in the log."""
+    """The S3 image store failed or refused a request. The message is safe to show publicly; the cause is logged."""
 
     def __init__(self) -> None:
         super().__init__("this node cannot use its image store at the moment; try again later")
@@ -66,7 +67,8 @@ class Bucket:
     def read(self, digest: bytes, *, size: int = -1) -> bytes | None:
         """Return an object, or its first `size` bytes; None if the bucket does not have it."""
         with suppress(_NoSuchKey), self._request() as client:
-            # Always a range: otherwise s3fs asks for the size first, and that answer does not say what is missing.
+            # Always request a range. Otherwise s3fs first asks for the size, and that error does not
+            # distinguish a missing key from a missing bucket.
             return bytes(client.cat_file(self._path(digest), start=0, end=None if size < 0 else size))
         return None
 
@@ -103,7 +105,7 @@ class Bucket:
         client = self.client()
         try:
             yield client
-        except Exception as error:  # s3fs, botocore and aiohttp each have their own
+        except Exception as error:  # s3fs, botocore and aiohttp each have their own exception types
             if _code(error) == "NoSuchKey":
                 raise _NoSuchKey from error
             if self.is_available:

@@ -1,7 +1,7 @@
-"""Files in a bucket, with the local index that says which ones are there.
+"""Keeps image files in an S3 bucket, together with a local index of its contents.
 
-A write counts only once the bucket has confirmed it. A deletion takes effect for readers at once, and `maintain` carries
-it out in the bucket. Calls block; make them in an executor. Threads may share the object.
+A write counts only once the bucket has confirmed it. A deletion hides the file at once, and `maintain` later
+deletes the object. The class is thread-safe. Calls block, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from .bucket import Bucket, StorageUnavailable
 from .bucket_index import HEAD_BYTES, BucketIndex, FileState
 
 FILES_PER_STEP: Final = 64
-"""Files that one call of `maintain` works on."""
+"""Most files that one call of `maintain` processes."""
 
 _log = logging.getLogger(__name__)
 
 
 class BucketFiles:
-    """Files in a bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
+    """Image files in an S3 bucket. Only `get`, `write` and `maintain` use the network and raise StorageUnavailable."""
 
     def __init__(self, url: str, index: Path) -> None:
-        """Nothing is opened yet."""
+        """`index` is the path of the local index. It and the bucket are opened on first use."""
         self.bucket = Bucket(url)
         self.index = BucketIndex(index, self.bucket.url)
         self._locks = [threading.Lock() for _ in range(256)]
-        """By the first byte of a hash: a file is not written and deleted in the bucket at the same time."""
+        """One lock per first byte of a hash, so that a file is never written and deleted at the same time."""
         self._next_page: str | None = None
 
     def __contains__(self, digest: bytes) -> bool:
         return self.index.state(digest) is FileState.STORED
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return a file's bytes, or the first of them; None if it is not there, or damaged."""
+        """Return a file, or its first `size` bytes. Return None if it is missing or damaged."""
         state = self.index.state(digest)
         if state is not FileState.STORED and (state is FileState.DELETING or self.index.is_listed()):
             return None
@@ -65,7 +65,7 @@ class BucketFiles:
             self.index.confirm_write(digest)
 
     def maintain(self) -> bool:
-        """Do one step of listing the bucket and of finishing writes and deletions; True if there is more to do."""
+        """Do one step of listing the bucket or finishing pending writes and deletions. Return True if more remains."""
         if not self.index.is_listed():
             files, self._next_page = self.bucket.page(self._next_page)
             self.index.add_listed(files)

@@ -1,7 +1,7 @@
-"""A local SQLite list of the files in a node's bucket, so that pages, peers and the quota need no request to it.
+"""Lists a node's S3 objects in a local SQLite database, so that checking for files and quota needs no request.
 
-It also records writes and deletions that are under way, so that neither is forgotten in a crash or an outage. A node
-that has no index builds it by listing the bucket. Calls do file I/O; threads may share an index.
+It also records pending writes and deletions, so that they survive a crash or an outage. A missing index is
+rebuilt by listing the bucket. The index is thread-safe, and its calls do file I/O.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 HEAD_BYTES: Final = 16
-"""The start of each file is kept, which shows whether it is encrypted."""
+"""Number of leading bytes of each file that the index keeps, enough to show whether the file is encrypted."""
 
 _SCHEMA: Final = """
 PRAGMA journal_mode = WAL;
@@ -29,11 +29,11 @@ CREATE INDEX IF NOT EXISTS unsettled ON files (state) WHERE state != 0;
 
 
 class FileState(IntEnum):
-    """What is known about a file in the bucket."""
+    """The state of an S3 object according to the local index."""
 
     STORED = 0
     WRITING = 1
-    """A write began and was not confirmed, or a read did not return the file. The bucket has to be asked."""
+    """A write is unconfirmed, or a read failed to return the file. The bucket must be checked."""
     DELETING = 2
 
 
@@ -41,7 +41,7 @@ class BucketIndex:
     """A local list of the files in a bucket. The file is opened on first use; its errors are raised as OSError."""
 
     def __init__(self, path: Path, url: str) -> None:
-        """An index that was made for another URL starts again, empty."""
+        """If the index at `path` was built for another bucket URL, it is cleared when it is opened."""
         self._path = path
         self._url = url
         self._lock = threading.RLock()
@@ -50,10 +50,10 @@ class BucketIndex:
         self.count = 0
         self.size_bytes = 0
         self.changes = [0] * 256
-        """How many files were added since the start, by the first byte of their hash."""
+        """Number of files added since start-up, for each first byte of the hash."""
 
     def is_listed(self) -> bool:
-        """Tell whether the index is complete: the whole bucket has been listed once."""
+        """Return whether the index is complete, because the whole bucket has been listed once."""
         with self._transaction():
             return self._is_listed
 
@@ -83,12 +83,12 @@ class BucketIndex:
         self._rows("UPDATE files SET head = ? WHERE digest = ?", data[:HEAD_BYTES], digest)
 
     def stored(self, first: int, *, before_s: float) -> list[bytes]:
-        """Return the stored files whose hash begins with a byte and that were added before a Unix time."""
+        """Return the hashes of stored files that start with the byte `first` and were added before a Unix time."""
         query = "SELECT digest FROM files WHERE digest BETWEEN ? AND ? AND state = 0 AND added_s < ?"
         return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
 
     def unsettled(self, limit: int) -> list[bytes]:
-        """Return files that are being written or deleted."""
+        """Return the hashes of up to `limit` files with a pending write or deletion."""
         return [row[0] for row in self._rows("SELECT digest FROM files WHERE state != 0 LIMIT ?", limit)]
 
     def begin_write(self, digest: bytes, data: bytes) -> None:
@@ -104,7 +104,7 @@ class BucketIndex:
                 self._count(digest, size)
 
     def doubt(self, digest: bytes) -> None:
-        """Stop counting a file as stored until `confirm_write`."""
+        """Mark a stored file as unconfirmed, so that it does not count until `confirm_write` is called."""
         with self._transaction() as database:
             if (size := self.size_of(digest)) is not None:
                 database.execute("UPDATE files SET state = 1 WHERE digest = ?", (digest,))
@@ -134,11 +134,11 @@ class BucketIndex:
             return before - self.count
 
     def forget(self, digest: bytes, state: FileState) -> None:
-        """Drop the entry of a file, if it is still in that state."""
+        """Remove a file's entry if it still has the given `state`."""
         self._rows("DELETE FROM files WHERE digest = ? AND state = ?", digest, state)
 
     def close(self) -> None:
-        """Close the file."""
+        """Close the SQLite database."""
         with self._lock:
             if self._connection is not None:
                 self._connection.close()

@@ -1,7 +1,7 @@
-"""Deleting the files that were erased, and their references.
+"""Deletes the image files, and their reference copies, that erasure requests on the chain name.
 
-Every request is carried out again at each start, since a restored backup may have brought files back. Until a file is
-deleted, `withheld` keeps it from being served.
+All requests are carried out again at each start, since a restored backup may have brought files back. Until a
+file is deleted, `withheld` keeps it from being served.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from .block_images import batch_files
 from .folders import ImageFolders
 
 AGAIN_SECONDS: Final = 60.0
-"""After which a request is carried out once more, for files that were on their way; also after a failure."""
+"""Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
 FILES_PER_READ: Final = 4_096
-"""Files that are checked in one snapshot of the store, which must not stay open for long."""
+"""Most files checked in one snapshot of the store, which must not stay open for long."""
 
 _log = logging.getLogger(__name__)
 
 
 class Eraser:
-    """Carries out the requests of a chain in the folders of one node."""
+    """A background task that deletes this node's copies of files named in erasure requests."""
 
     def __init__(self, runner: ChainRunner, folders: ImageFolders) -> None:
-        """Follow the chain; nothing is deleted before `run`."""
+        """Subscribe to changes of the tip. Nothing is deleted until `run` is called."""
         self._chain = runner.chain
         self._folders = folders
         self._states = FileStates()
@@ -40,7 +40,7 @@ class Eraser:
         runner.moved.subscribe(lambda _update, _drops: self._wake.set())
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Carry out erasure requests as they are confirmed, until cancelled."""
         clock = asyncio.get_running_loop().time
         again: list[Erasure] = []
         again_at: float | None = None
@@ -54,7 +54,7 @@ class Eraser:
                 if due:
                     await asyncio.to_thread(self._erase, due)
                 again = new if is_due else again
-            except Exception:  # noqa: BLE001 - whatever is wrong with images, the node stays up
+            except Exception:  # noqa: BLE001 - a failure with images must not stop the node
                 _log.exception("erased files could not be deleted; trying again in %g s", AGAIN_SECONDS)
             if is_due or again_at is None:
                 again_at = clock() + AGAIN_SECONDS if again else None
@@ -88,7 +88,7 @@ class Eraser:
 
 
 def _files_of(chain: ChainReader, request: Erasure) -> list[bytes] | None:
-    """Return the file hashes that a request names; None if the batch's records are not here, so that any may be."""
+    """Return the file hashes that an erasure request covers, or None if they are unknown because of pruning."""
     found = chain.statement(request.batch)
     if found is None:
         return None

@@ -1,6 +1,6 @@
-"""Image files between this node and its peers: what they ask for, and what it fetches from them.
+"""Routes peers' messages about image files to `serving` and `fetching`, and runs the background tasks.
 
-Owns which messages belong to which of the two. A node that fetches nothing still answers.
+A node that does not fetch images still answers requests.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from .folders import ImageFolders
 from .serving import ImageServer
 
 FileMessage = GetHeldFiles | HeldFiles | GetFiles | Files
-"""What is for this part of the node."""
+"""The wire messages that concern image files."""
 
 _VERSION = BY_TYPE[GetFiles].since
 
 
 class ImageExchange:
-    """Serves and fetches image files. `run` works until it is cancelled, or ends when there is nothing to do."""
+    """Serves image files to peers and fetches missing ones from them."""
 
     def __init__(
         self,
@@ -35,7 +35,7 @@ class ImageExchange:
         is_behind: Callable[[], bool],
         perform: Callable[[Iterable[Action]], None],
     ) -> None:
-        """Without `folders` this node has no images; see `ImageFetcher` for the others."""
+        """`folders` is None if the node stores no images. The other arguments are as for `ImageFetcher`."""
         self.server = ImageServer(folders, runner.chain.block)
         self.fetcher: ImageFetcher | None = None
         self._eraser: Eraser | None = None
@@ -46,28 +46,28 @@ class ImageExchange:
             )
 
     async def run(self) -> None:
-        """Fetch images, and delete those that were erased."""
+        """Fetch missing images and delete erased ones until cancelled. Return at once if the node stores no images."""
         if self.fetcher is not None and self._eraser is not None:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._eraser.run(), name="erase-images")
                 await self.fetcher.run()
 
     def on_connected(self, peer: PeerId, *, version: int) -> None:
-        """Know a peer that takes more than blocks, and speaks this version of the wire."""
+        """Offer a new full-relay peer to the fetcher, if its wire protocol `version` supports image files."""
         if self.fetcher is not None and version >= _VERSION:
             self.fetcher.on_connected(peer)
 
     def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
-        """Forget a peer."""
+        """Forget a peer, and return the actions that request its outstanding files elsewhere."""
         self.server.on_disconnected(peer)
         return () if self.fetcher is None else self.fetcher.on_disconnected(peer)
 
     async def fetch(self, digest: bytes) -> bytes | None:
-        """Return an image by file hash, from here or else from a peer; see `ImageFetcher.fetch`."""
+        """Return an image by file hash, from local storage or else from a peer. See `ImageFetcher.fetch`."""
         return None if self.fetcher is None else await self.fetcher.fetch(digest)
 
     async def take(self, peer: PeerId, message: FileMessage) -> Sequence[Action]:
-        """Take a message of a peer."""
+        """Handle a peer's message about image files, and return the actions to perform."""
         match message:
             case GetHeldFiles():
                 return [Send(peer, await self.server.held_files(message))]

@@ -1,8 +1,8 @@
-"""Images that came from peers, within a quota: those of the newest blocks stay.
+"""Caches images fetched from peers in a folder with a quota, evicting those of the oldest blocks first.
 
-Owns the folder, its quota and who has to go. It is a cache, so it also gives way when the disk gets full: the chain needs
-the room more. A file is dated with the time of its block, which is all that has to be known of it after a restart.
-Calls do file I/O; make them in an executor.
+The cache also shrinks when the disk fills up, because the chain needs the space more. Each file's
+modification time is set to its block's time, so no other index is needed after a restart. Calls do file I/O,
+so make them in an executor.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ from typing import Final
 from .hashed_files import HashedFiles
 
 FREE_DISK_BYTES: Final = 2**30
-"""What fetched images leave of the disk."""
+"""Disk space that the cache of fetched images always leaves free."""
 
 SPARE_SHARE: Final = 1 / 16
-"""Of the quota that is made free at a time, since finding the oldest files takes a look at all."""
+"""Fraction of the quota that each eviction frees in addition, because finding the oldest files scans them all."""
 
 
 class FetchedImages:
-    """The cache of images from peers; safe to share between threads. `count_files` comes first."""
+    """A thread-safe disk cache of images fetched from peers. Call `count_files` before using it."""
 
     def __init__(self, root: Path, *, quota_bytes: int, free_disk_bytes: int = FREE_DISK_BYTES) -> None:
         """Keep files in `root`; a quota of 0 keeps none."""
@@ -36,47 +36,47 @@ class FetchedImages:
         self._free_disk_bytes = free_disk_bytes
         self._lock = Lock()
         self._oldest_s = 0
-        """No file is older."""
+        """A lower bound on the modification times of the cached files, in Unix seconds."""
         self._is_counted = False
         self.size_bytes = 0
         self.count = 0
 
     @property
     def is_wanted(self) -> bool:
-        """Whether the operator wants any."""
+        """Whether the cache is enabled, that is, its quota is above 0."""
         return self._quota_bytes > 0
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return an image's bytes, or the first of them; None when it is not here."""
+        """Return a cached image, or its first `size` bytes. Return None if it is not cached."""
         return self._files.get(digest, size=size)
 
     def __contains__(self, digest: bytes) -> bool:
         return digest in self._files
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these images are here."""
+        """Return those of `digests` that are in the cache."""
         return self._files.among(digests)
 
     def digests(self) -> Iterator[bytes]:
-        """Yield the hashes of all."""
+        """Yield the hashes of all cached files."""
         for first in range(256):
             yield from self._files.written_before(math.inf, first=first)
 
     def count_files(self) -> None:
-        """Find what an earlier run left."""
+        """Scan the folder to initialise the file count, total size and oldest time."""
         with self._lock:
             self._look()
 
     def fit(self) -> None:
-        """Drop what has no room any more, as the quota is now and the disk."""
+        """Evict the oldest files if the cache exceeds its quota or the disk is nearly full."""
         with self._lock:
             self._fit(0, None)
 
     def keep(self, images: Mapping[bytes, bytes], time_s: int) -> bool:
-        """Keep images of a block of that time in place of older ones; False when there is no room for them.
+        """Cache images from a block with the Unix time `time_s`, evicting older ones. Return False if they do not fit.
 
         Raises:
-            OSError: the disk does not take them.
+            OSError: a file could not be written.
         """
         with self._lock:
             needed = sum(map(len, images.values()))
@@ -91,25 +91,25 @@ class FetchedImages:
             return True
 
     def dated(self, time_s: int) -> list[bytes]:
-        """Return the images of blocks of that time, after a look at all."""
+        """Return the hashes of the cached images whose block has the Unix time `time_s`. This scans all files."""
         found = (path for path, state in self._files.files() if int(state.st_mtime) == time_s)
         return [bytes.fromhex(os.path.basename(path)) for path in found]  # noqa: PTH119 - thousands at a time
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Forget images; return how many were here."""
+        """Delete images from the cache, and return how many were present."""
         with self._lock:
             if self._is_counted and not self.count:
                 return 0
             return sum(self._unlink(self._files.path(digest)) for digest in digests)
 
     def room_for(self, time_s: int) -> bool:
-        """Tell whether an image of a block of that time would find a place."""
+        """Return whether the cache has space for, or could evict for, an image from a block with this Unix time."""
         with self._lock:
             allowed = self._allowed()
             return allowed > 0 and (self.size_bytes < allowed or time_s > self._oldest_s)
 
     def _allowed(self) -> int:
-        """Return how many bytes may be here at present."""
+        """Return the size that the cache may have now, given its quota and the free disk space."""
         try:
             free = shutil.disk_usage(self._existing()).free
         except OSError:
@@ -117,14 +117,14 @@ class FetchedImages:
         return min(self._quota_bytes, self.size_bytes + free - self._free_disk_bytes)
 
     def _existing(self) -> Path:
-        """Return the folder, or the one above it that is there."""
+        """Return the cache folder, or its nearest existing ancestor."""
         folder = self._files.root
         while not folder.exists() and folder != folder.parent:
             folder = folder.parent
         return folder
 
     def _fit(self, needed: int, time_s: int | None) -> bool:
-        """Make room for so many bytes; None as time: whatever has to go goes."""
+        """Evict files older than `time_s` (any file if None) to fit `needed` more bytes. Return whether they fit."""
         allowed = self._allowed()
         if self.size_bytes + needed <= allowed:
             return True
@@ -134,7 +134,7 @@ class FetchedImages:
         return self.size_bytes + needed <= allowed
 
     def _drop_oldest(self, left_bytes: int, time_s: int | None) -> None:
-        """Remove files older than `time_s`, the oldest first, until so many bytes are left."""
+        """Delete files older than `time_s`, oldest first, until the cache is no larger than `left_bytes`."""
         dates = Counter[int]()
         for _, state in self._files.files():
             dates[int(state.st_mtime)] += state.st_size

@@ -1,8 +1,8 @@
-"""Fetching the images that the chain registers and this node lacks.
+"""Downloads from peers the registered images that this node lacks.
 
-Owns the order of work: blocks come before images, those of the newest blocks before others, and what nobody had is looked
-for again later. Whom to ask is decided by `protocol.file_fetch`, what is missing by `missing`, and what finds room by
-`fetched`.
+Block sync has priority over images, newer blocks' images come first, and images that no peer had are retried
+later. `missing` determines what is needed, `protocol.file_fetch` chooses the peers, and `fetched` stores the
+files.
 """
 
 from __future__ import annotations
@@ -35,16 +35,16 @@ from .folders import ImageFolders
 from .missing import MissingImages
 
 SEARCHES_MAX: Final = 4
-"""Lists of missing images that are looked for at a time, from which on no further block is looked at."""
+"""Number of concurrent searches for missing images at which no further old block is examined."""
 
 TICK_SECONDS: Final = 0.5
-"""Between two looks at what peers owe, and at whether the chain has caught up."""
+"""Interval between checks for overdue peer responses, and for whether block sync has caught up."""
 
 FIT_SECONDS: Final = 60.0
-"""Between two looks at the disk, and without fetching after store or disk failed."""
+"""Interval between checks of the cache's disk use. Fetching also pauses this long after an error."""
 
 SINGLE_MAX: Final = 64
-"""Single images that are looked for at a time."""
+"""Most individually requested images that are fetched at the same time."""
 
 _log = logging.getLogger(__name__)
 
@@ -61,7 +61,7 @@ class ImageFetcher:
         is_behind: Callable[[], bool],
         perform: Callable[[Iterable[Action]], None],
     ) -> None:
-        """`is_behind`: whether blocks are being fetched; `perform` carries out what is to be sent."""
+        """`is_behind` returns whether blocks are still being synced. `perform` carries out the network actions."""
         self._runner = runner
         self._folders = folders
         self._is_behind = is_behind
@@ -72,21 +72,21 @@ class ImageFetcher:
         self._wake = asyncio.Event()
         self._paused_until = self._fit_at = 0.0
         self._is_begun = False
-        """Whether it is known what an earlier run left."""
+        """Whether the cache folder has been scanned since start-up."""
         self._has_news = False
-        """There is a new block, which goes before all else."""
+        """Whether a new block has arrived, whose images take priority."""
         self._keeping: set[asyncio.Task[None]] = set()
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
-        """Who waits for a single image."""
+        """Futures of the individually requested images, by file hash."""
         self._withdrawn: list[Retract] = []
         self._left: list[Block] = []
-        """Blocks that left the chain."""
+        """Disconnected blocks whose cached images have yet to be removed."""
         runner.moved.subscribe(self._on_update)
 
-    # What happens.
+    # Events.
 
     def on_connected(self, peer: PeerId) -> None:
-        """Ask a new peer, too, if the operator wants images."""
+        """Use a new peer as a source of images, if fetching is enabled."""
         if not self._folders.fetched.is_wanted:
             return
         self._fetch.on_connected(peer)
@@ -94,17 +94,17 @@ class ImageFetcher:
         self._wake.set()
 
     def on_disconnected(self, peer: PeerId) -> Sequence[Action]:
-        """Ask others for what a peer owed."""
+        """Forget a peer, and request its outstanding files from others."""
         self._wake.set()
         return self._fetch.on_disconnected(peer, time.monotonic())
 
     def on_held_files(self, peer: PeerId, message: HeldFiles) -> Sequence[Action]:
-        """Take what a peer has."""
+        """Handle a peer's list of the files that it has."""
         self._wake.set()
         return self._fetch.on_held_files(peer, message, time.monotonic())
 
     def on_files(self, peer: PeerId, message: Files) -> Sequence[Action]:
-        """Take images; they are kept while the peer's next messages are read."""
+        """Handle files from a peer. They are stored in the background while its next messages are read."""
         actions, delivery = self._fetch.on_files(peer, message, time.monotonic())
         if not actions:
             task = asyncio.create_task(self._take(peer, delivery), name=f"peer {peer} images")
@@ -124,7 +124,7 @@ class ImageFetcher:
         self._wake.set()
 
     async def fetch(self, digest: bytes) -> bytes | None:
-        """Return an image that some batch registers, from here or else from a peer; None when nobody has it."""
+        """Return a registered image from local storage or else from a peer, or None if it is unavailable."""
         data = await asyncio.to_thread(self._folders.get, digest)
         if data is not None or not self._fetch.has_peers or time.monotonic() < self._paused_until:
             return data
@@ -148,10 +148,10 @@ class ImageFetcher:
         if waiting is not None and not waiting.done():
             waiting.set_result(data)
 
-    # Work.
+    # The background task.
 
     async def run(self) -> None:
-        """Fetch what is missing."""
+        """Fetch missing images until cancelled."""
         try:
             while True:
                 if time.monotonic() >= self._paused_until:
@@ -171,7 +171,7 @@ class ImageFetcher:
         self._agenda.on_blocks(max(chain.pruned_below, 1), chain.tree.tip.height)
 
     def _idle_seconds(self) -> float:
-        """Return for how long there is nothing to do unless something happens."""
+        """Return how long the fetcher may sleep if no event wakes it."""
         now = time.monotonic()
         if now < self._paused_until:
             return self._paused_until - now
@@ -192,33 +192,33 @@ class ImageFetcher:
             await self._step()
         except (OSError, StoreError, ConsensusError) as error:
             self._pause(error)
-        except Exception as error:  # noqa: BLE001 - whatever is wrong with images, the node stays up
+        except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
             _log.exception("a fault of this node in fetching images")
             self._pause(error)
 
     def _pause(self, error: Exception) -> None:
-        """Fetch nothing for a while, and then look at everything again."""
+        """Pause fetching for `FIT_SECONDS` after an error, and schedule all blocks to be examined again."""
         _log.warning("no images are fetched for %g s: %s", FIT_SECONDS, error)
         self._paused_until = time.monotonic() + FIT_SECONDS
         self._fetch.drop(range(self._runner.chain.tree.tip.height + 1))
         self._look_at_all()
 
     async def _clean(self) -> None:
-        """Remove what has no room, was withdrawn, or is on the chain no more."""
+        """Remove cached images that were withdrawn, were in disconnected blocks, or exceed the quota."""
         left, self._left = self._left, []
         if left:
             await asyncio.to_thread(self._missing.forget, left, self._runner.mempool.pool)
         withdrawn, self._withdrawn = self._withdrawn, []
         for height in await asyncio.to_thread(self._missing.withdraw, withdrawn) if withdrawn else ():
             self._fetch.drop(range(height, height + 1))
-            # Once more a little later: some may be on their way.
+            # Check the block again shortly, because some of its files may still be in transit.
             self._agenda.on_searched(height, got=1, left=1, now=time.monotonic())
         if time.monotonic() >= self._fit_at:
             self._fit_at = time.monotonic() + FIT_SECONDS
             await asyncio.to_thread(self._folders.fetched.fit)
 
     async def _step(self) -> None:
-        """Give up on what does not come, and look for more."""
+        """Time out overdue requests, and start searches for more missing images."""
         self._perform(self._fetch.on_tick(time.monotonic()))
         self._note_finished()
         self._has_news |= self._agenda.take_news(time.monotonic())
@@ -245,7 +245,7 @@ class ImageFetcher:
                 self._answer(item.wanted.missing[0], None)
 
     async def _next(self) -> Sequence[WantedFiles] | None:
-        """Return what is missing of the next block that is to be looked at; None when there is none."""
+        """Return the missing images of the next block on the agenda, or None if the agenda has no block due."""
         height = None if self._has_news else self._agenda.next_due(time.monotonic())
         self._has_news = False
         if height is not None:
@@ -270,12 +270,12 @@ class ImageFetcher:
         )
 
     def _forget(self, wanted: WantedFiles) -> None:
-        """There is no room for a block's images, nor for those of older ones."""
+        """Stop fetching the images of this block and all older ones, because the cache has no space for them."""
         self._agenda.forget(wanted.height + 1)
         self._fetch.drop(range(wanted.height + 1))
 
     async def _take(self, peer: PeerId, delivery: Delivery | None) -> None:
-        """Keep what a peer sent, and ask it for more."""
+        """Store the files that a peer sent, then request more from it."""
         try:
             if delivery is not None:
                 await self._keep(delivery)
@@ -287,7 +287,7 @@ class ImageFetcher:
 
     async def _keep(self, delivery: Delivery) -> None:
         images = await asyncio.to_thread(_images_of, delivery.files, delivery.wanted.private)
-        # Asked again, since a file may have been erased or withdrawn while it was on its way.
+        # Check again, since a file may have been erased or withdrawn while it was in transit.
         allowed = await asyncio.to_thread(self._missing.allowed, images)
         wanted_still = {digest: images[digest] for digest in allowed}
         for digest in delivery.files:
@@ -303,7 +303,7 @@ class ImageFetcher:
 
 
 def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
-    """Return the files that are images, encrypted ones if they are private: a producer may have registered anything."""
+    """Return the files that are encrypted, or are valid public images. A producer can register any bytes."""
     return {
         digest: data
         for digest, data in files.items()

@@ -1,7 +1,4 @@
-"""The images that this node has: those that were uploaded, and those that it fetched from peers.
-
-Owns where they lie in the data directory.
-"""
+"""Combines a node's uploaded files, fetched files and reference copies behind one interface."""
 
 from __future__ import annotations
 
@@ -17,31 +14,31 @@ from .references import References
 from .uploaded import UploadedFiles
 
 FETCHED: Final = "fetched"
-"""Folder of fetched images, in that of the uploaded ones."""
+"""Name of the subfolder for fetched images, inside the folder of uploads."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageFolders:
-    """Both at once."""
+    """Gives access to all of a node's image files: uploads, the cache of fetched files, and reference copies."""
 
     uploaded: UploadedFiles
     fetched: FetchedImages
     hidden: HiddenPictures = field(default_factory=HiddenPictures)
-    """They are handed to nobody and not fetched."""
+    """The files that are neither served nor fetched."""
     references: References | None = None
     on_erased: list[Callable[[Collection[bytes]], object]] = field(default_factory=list)
-    """Called, in a worker thread, for whoever keeps something that was made from the files."""
+    """Callbacks that discard data derived from erased files. They run in a worker thread."""
 
     @classmethod
     def at(
         cls, root: Path, *, fetched_bytes: int, hidden: Path | None = None, remote: BucketFiles | None = None
     ) -> Self:
-        """Return the folders under one; nothing is made or looked at yet."""
+        """Describe the image folders under `root`, without creating or reading them."""
         fetched = FetchedImages(root / FETCHED, quota_bytes=fetched_bytes)
         return cls(uploaded=UploadedFiles(root, remote), fetched=fetched, hidden=HiddenPictures(hidden))
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return an image's bytes, or the first of them; None when it is not here, or hidden."""
+        """Return an image, or its first `size` bytes. Return None if it is missing or hidden."""
         if digest in self.hidden:
             return None
         data = self.uploaded.get(digest, size=size)
@@ -51,11 +48,11 @@ class ImageFolders:
         return digest in self.uploaded or digest in self.fetched
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these images are here."""
+        """Return those of `digests` that this node stores, including hidden ones."""
         return self.uploaded.among(digests) | self.fetched.among(digests)
 
     def held(self, digests: Sequence[bytes]) -> list[int]:
-        """Return which of them can be had here, by their numbers."""
+        """Return the indexes of the `digests` that this node stores and does not hide."""
         here = self.among(digests)
         shown = here - self.hidden.among(here)
         return [number for number, digest in enumerate(digests) if digest in shown]
@@ -66,7 +63,7 @@ class ImageFolders:
         return {*self.uploaded.digests(), *self.fetched.digests(), *references}
 
     def erase(self, digests: Collection[bytes]) -> int:
-        """Delete files, their references and what was made from them; return how many files and references went."""
+        """Delete files, their reference copies and derived data. Return the number of files and copies deleted."""
         deleted = self.uploaded.remove(digests) + self.fetched.remove(digests)
         deleted += 0 if self.references is None else self.references.remove(digests)
         for forget in tuple(self.on_erased):

@@ -1,7 +1,7 @@
-"""A folder of files by the SHA-256 of their bytes, in sub-folders by the first two digits.
+"""Stores files under their SHA-256, in subfolders named by the first two hex digits.
 
-Owns the layout, and that a file is there whole or not at all. What may be in it, and how much, is up to whoever holds it.
-Calls do file I/O; make them in an executor.
+Files are written atomically. Quotas and permissions are the caller's job. Calls do file I/O, so make them in
+an executor.
 """
 
 # ruff: noqa: PTH108, PTH110, PTH123, PTH208 - thousands of images come at once; paths as objects would double the time
@@ -20,32 +20,36 @@ from ...media.files.writing import Durability, write_file
 
 FOLDER_MODE: Final = 0o700
 FILE_MODE: Final = 0o666
-"""Less what the process masks."""
+"""Permissions of new files, before the process's umask is applied."""
 
 NAME_CHARACTERS: Final = 2 * HASH_BYTES
 
 
 LISTED_FROM: Final = 10_000
-"""Files that are asked after at once, from which a list of each sub-folder is sooner read than they are looked up. Peers
-cannot ask after so many (`MAX_FILES_LISTED`): a list takes the longer, the more there are."""
+"""Number of hashes from which listing the subfolders is faster than checking each file.
+
+Peers cannot ask about this many (`MAX_FILES_LISTED`), which matters because listing slows down as the folder
+grows.
+"""
 
 
 class HashedFiles:
-    """A folder of files named by their SHA-256. Nothing is remembered: what counts is what is on the disk."""
+    """A folder of files named by their SHA-256. It keeps no state in memory."""
 
     def __init__(self, root: Path) -> None:
-        """`root` is made when the first file comes."""
+        """`root` is created when the first file is written."""
         self.root = root
 
     def path(self, digest: bytes) -> str:
-        """Return where a file is, or would be."""
+        """Return the path for the file with this hash, whether or not it exists."""
         name = digest.hex()
         return f"{self.root}/{name[:2]}/{name}"
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return a file's bytes, or the first of them; None when it is not here.
+        """Return a file, or its first `size` bytes. Return None if it is missing.
 
-        A whole file that a power cut damaged is removed, so that it can come again: a peer would be banned for it.
+        A full read checks the hash and deletes a damaged file so that it can be fetched again. Peers would
+        ban this node for sending it.
         """
         path = self.path(digest)
         try:
@@ -63,7 +67,7 @@ class HashedFiles:
         return os.path.exists(self.path(digest))
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these files are here."""
+        """Return those of `digests` that are in the folder."""
         if len(digests) < LISTED_FROM:
             return {digest for digest in digests if digest in self}
         wanted: dict[int, list[bytes]] = {}
@@ -71,13 +75,13 @@ class HashedFiles:
             wanted.setdefault(digest[0], []).append(digest)
         found = set[bytes]()
         for first, some in wanted.items():
-            with suppress(OSError):  # no file of this sub-folder came yet, or none can be read
+            with suppress(OSError):  # the subfolder does not exist yet, or is unreadable
                 names = set(os.listdir(f"{self.root}/{first:02x}"))
                 found.update(digest for digest in some if digest.hex() in names)
         return found
 
     def files(self) -> Iterator[tuple[str, os.stat_result]]:
-        """Yield the path and state of every file; unfinished ones are removed, and strangers passed over."""
+        """Yield the path and `stat` result of every file. Temporary files are deleted, and foreign names skipped."""
         for folder in filter(Path.is_dir, self.root.glob("??")):
             with os.scandir(folder) as found:
                 for item in found:
@@ -88,17 +92,20 @@ class HashedFiles:
                             yield item.path, item.stat()
 
     def written_before(self, time_s: float, *, first: int) -> list[bytes]:
-        """Return the files of one sub-folder that came before a Unix time, by a date that no copy takes along."""
+        """Return the hashes that start with the byte `first` and whose files were created before a Unix time.
+
+        This uses ctime, which copying or restoring a file does not preserve.
+        """
         found = []
         with suppress(FileNotFoundError), os.scandir(f"{self.root}/{first:02x}") as items:
             for item in items:
-                with suppress(FileNotFoundError, ValueError):  # removed meanwhile, or a stranger
+                with suppress(FileNotFoundError, ValueError):  # removed meanwhile, or a foreign file
                     if len(item.name) == NAME_CHARACTERS and item.stat().st_ctime < time_s:
                         found.append(bytes.fromhex(item.name))
         return found
 
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
-        """Write a file, dated `time_s` if given (Unix seconds). It is a cache and needs no sync."""
+        """Write a file atomically but without fsync, with the modification time `time_s` (Unix seconds) if given."""
         path = self.path(digest)
         write = partial(write_file, path, data, mode=FILE_MODE, durability=Durability.NONE, modified_s=time_s)
         try:

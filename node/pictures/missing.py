@@ -1,7 +1,7 @@
-"""Which images of the chain are not here and may be fetched.
+"""Determines which registered images this node lacks and may fetch.
 
-Owns the look at blocks, and that what was withdrawn, or is on no chain any more, goes from the fetched images. Calls read the
-store and the folders; make them in an executor, one at a time.
+It also removes cached images that were withdrawn or whose blocks left the chain. Calls read the store and the
+image folders, so make them in an executor, one at a time.
 """
 
 from __future__ import annotations
@@ -24,41 +24,40 @@ from .block_images import BlockImages, batch_files, block_files, images_at
 from .folders import ImageFolders
 
 BLOCKS_LOOKED_AT: Final = 256
-"""Blocks that one search goes through."""
+"""Most blocks that one search for missing images examines."""
 
 BATCH_BYTES_MIN: Final = 256
-"""No body with a batch is shorter."""
+"""A lower bound on the size of a body that contains a batch. Smaller bodies are skipped."""
 
 CLAIMS_MAX: Final = 16
-"""Registrations of one file that are looked at."""
+"""Most registrations of one file that are considered."""
 
 REFUSED_MAX: Final = 65_536
-"""Files that are registered and are no images, which are not asked for again."""
+"""Most remembered hashes of registered files that turned out not to be images, so they are not fetched again."""
 
 
 class MissingImages:
     """Finds the registered images that this node lacks and may fetch."""
 
     def __init__(self, chain: ChainState, folders: ImageFolders) -> None:
-        """Compare the chain with what is in the folders."""
         self._chain = chain
         self._folders = folders
         self._states = FileStates()
         self._refused: dict[bytes, None] = {}
 
     def refuse(self, digest: bytes) -> None:
-        """Want a file no more."""
+        """Remember not to fetch this file again, because it is not an acceptable image."""
         self._refused[digest] = None
         while len(self._refused) > REFUSED_MAX:
             del self._refused[next(iter(self._refused))]
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
-        """Return what is missing of a block."""
+        """Return the lists of files to request for the active block at `height`."""
         images = self._images(height) if self._may_have_files(height) else None
         return () if images is None else self._missing(images)
 
     def _may_have_files(self, height: int) -> bool:
-        """Spare the look-up of each file where all batches are unpublished, as are most of a generator service's."""
+        """Return whether a block has a published batch. This avoids checking every file of unpublished ones."""
         with self._chain.snapshot() as chain:
             body = chain.body(chain.block_hash(height) or bytes(32))
             numbered = () if body is None else enumerate(body.statements)
@@ -66,7 +65,7 @@ class MissingImages:
             return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
 
     def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
-        """Return what is missing of the highest block that lacks images, and the height up to which none was looked at."""
+        """Search down from `highest` for a block with missing images. Return them, and the next height to examine."""
         first = max(lowest, highest - BLOCKS_LOOKED_AT + 1)
         for height in self._with_bodies(first, highest):
             found = self.at(height)
@@ -75,7 +74,7 @@ class MissingImages:
         return (), first - 1
 
     def _with_bodies(self, lowest: int, highest: int) -> list[int]:
-        """Return the heights of blocks that may have images, the highest first; most blocks of a quiet network are empty."""
+        """Return the heights of blocks large enough to contain a batch, highest first. Many blocks are empty."""
         with self._chain.store.read() as reader:
             active = reader.scan(
                 Table.ACTIVE, start=height_key(lowest), stop=height_key(highest + 1), reverse=True
@@ -87,7 +86,7 @@ class MissingImages:
             ]
 
     def one(self, digest: bytes) -> WantedFiles | None:
-        """Return what to ask for to get a single image; None when no batch has it, or it is withheld or hidden."""
+        """Return the request for a single image, or None if it is unregistered, withheld or hidden."""
         if digest in self._folders.hidden:
             return None
         with self._chain.snapshot() as chain:
@@ -107,7 +106,7 @@ class MissingImages:
         )
 
     def allowed(self, digests: Iterable[bytes]) -> dict[bytes, FileState]:
-        """Return those of some files that nodes pass on, each with its state."""
+        """Return the publication state of each of these files that is registered and not withheld."""
         with self._chain.snapshot() as chain:
             states = ((digest, self._states.state(chain, digest)) for digest in digests)
             return {digest: state for digest, state in states if state is not None and not state.is_withheld}
@@ -140,7 +139,7 @@ class MissingImages:
         )
 
     def withdraw(self, retracts: Iterable[Retract]) -> list[int]:
-        """Remove what was withdrawn; return the heights of the blocks that registered it."""
+        """Remove withdrawn files from the cache, and return the heights of the blocks that registered them."""
         heights = []
         with self._chain.snapshot() as chain:
             for retract in retracts:
@@ -155,13 +154,13 @@ class MissingImages:
         return heights
 
     def _drop_withdrawn(self, digests: Collection[bytes]) -> None:
-        """Remove files of a withdrawn claim, except those whose oldest claim stands."""
+        """Remove withdrawn files from the cache, except those whose oldest registration is still valid."""
         held = self._folders.fetched.among(digests)
         if held:
             self._folders.fetched.remove(held.difference(self.allowed(held)))
 
     def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
-        """Return the fetched images of a batch, or one of them, whose records are here no more: the index knows them."""
+        """Find the cached files of a pruned batch, or of one `record` of it, through the record index."""
         sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
         names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)
         return [
@@ -172,7 +171,7 @@ class MissingImages:
         ]
 
     def forget(self, disconnected: Iterable[Block], waiting: Iterable[Statement]) -> None:
-        """Remove fetched images of blocks that left the chain, unless other blocks have them or they wait for one."""
+        """Remove cached images of disconnected blocks, unless the active chain or the mempool also registers them."""
         known = {name for statement in waiting for name in batch_files(statement)}
         with self._chain.snapshot() as chain:
             for block in disconnected:
@@ -184,5 +183,5 @@ class MissingImages:
 
 
 def _private(allowed: Mapping[bytes, FileState], digests: Iterable[bytes]) -> frozenset[bytes]:
-    """Return those that are kept only if they are encrypted."""
+    """Return those of `digests` that are private, and so are accepted only if encrypted."""
     return frozenset(digest for digest in digests if allowed[digest] is FileState.PRIVATE)

@@ -1,4 +1,4 @@
-"""Small copies of images whose files are not published. The node compares uploads with them and never shows them."""
+"""Stores *references*: small copies of unpublished images, used to confirm visual matches and never served."""
 
 from __future__ import annotations
 
@@ -12,30 +12,30 @@ from .fetched import FetchedImages
 
 
 class References:
-    """References by the hash of the registered file, within a quota: the oldest go first. Calls do file I/O."""
+    """Reference copies by the registered file's hash, with a quota that evicts the oldest. Calls do file I/O."""
 
     def __init__(self, root: Path, *, quota_bytes: int) -> None:
-        """Keep them in `root`; a quota of 0 keeps none."""
+        """Store the reference copies in `root`. A quota of 0 stores none."""
         self._files = FetchedImages(root, quota_bytes=quota_bytes)
         self._is_counted = False
 
     def keep(self, references: Mapping[bytes, bytes], time_s: int) -> bool:
-        """Keep references that came at a Unix time; False when there is no room. Raises OSError."""
+        """Store references received at the Unix time `time_s`. Return False if they do not fit. Raises OSError."""
         if not self._is_counted:
             self._files.count_files()
             self._is_counted = True
         return self._files.keep(references, time_s)
 
     def compare(self, image: Pixels, file_hash: bytes) -> Comparison | None:
-        """Compare an image with the reference of a registered file; None without one."""
-        # With a size, since a whole file would be checked against its name.
+        """Compare an image with the reference copy of a registered file. Return None if there is no such copy."""
+        # Pass a size to skip the hash check: a reference is named by the original's hash, not its own.
         data = self._files.get(file_hash, size=REFERENCE_BYTES_MAX)
         return None if data is None else compare_with_reference(image, data)
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Delete references; return how many were here."""
+        """Delete the reference copies of these files, and return how many existed."""
         return self._files.remove(digests)
 
     def digests(self) -> Iterator[bytes]:
-        """Yield the file hashes of all."""
+        """Yield the hashes of all files that have a reference copy."""
         return self._files.digests()

@@ -1,7 +1,7 @@
-"""Images that peers ask for.
+"""Answers peers' requests for image files, one request at a time.
 
-Owns what a peer may take in a time, and a bounded memory of which images a block has. A peer that has had its share is
-told that there is nothing, so that it asks others and comes back later. One answer is read at a time.
+Each peer has a byte rate limit. A peer that exceeds it gets an empty answer, so that it asks others and
+returns later.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ from .folders import ImageFolders
 T = TypeVar("T")
 
 _Listed: TypeAlias = tuple[tuple[bytes, ...], frozenset[bytes]]
-"""Files of a block, and which of them are private."""
+"""The file hashes of a block, and the subset that is private."""
 _NONE: Final[_Listed] = ((), frozenset())
 
 NO_FILES: Final = Files(files=(), size=0, data=b"")
 
 LISTED_MAX: Final = 65_536
-"""Images of blocks that are remembered; those of the block asked for last in any case."""
+"""Most file hashes in the cache of blocks' file lists. The most recent block is kept whatever its size."""
 
 _log = logging.getLogger(__name__)
 
@@ -51,7 +51,7 @@ class ImageServer:
     """Answers peers' requests for images, within a rate limit for each peer."""
 
     def __init__(self, folders: ImageFolders | None, block: Callable[[bytes], Block | None]) -> None:
-        """`block` reads a block whose body is here, in any thread; without folders there are no images."""
+        """`block` loads a block by hash from any thread. `folders` is None if the node stores no images."""
         self._folders = folders
         self._block = block
         self._lists: OrderedDict[bytes, _Listed] = OrderedDict()
@@ -60,16 +60,16 @@ class ImageServer:
         self._last = (b"", b"")
 
     def on_disconnected(self, peer: PeerId) -> None:
-        """Forget a peer."""
+        """Discard a peer's rate limit state."""
         self._allowances.pop(peer, None)
 
     async def held_files(self, message: GetHeldFiles) -> HeldFiles:
-        """Answer which images of a block are here."""
+        """Answer a peer's question about which images of a block this node can serve."""
         held = await self._read(partial(self._held, message), b"")
         return HeldFiles(block_hash=message.block_hash, start=message.start, held=held)
 
     async def _read(self, look: Callable[[], T], otherwise: T) -> T:
-        """Return what a look at the disk says; when that fails, there is nothing for a peer."""
+        """Run a disk read in a thread, one at a time. If it fails, log the error and return `otherwise`."""
         try:
             async with self._reading:
                 return await asyncio.to_thread(look)
@@ -89,11 +89,11 @@ class ImageServer:
         )
 
     def _fits(self, digest: bytes) -> bool:
-        """Tell whether a file is within the limit of the wire protocol: a peer bans the sender of a larger one."""
+        """Return whether a file is within the wire protocol's size limit. Peers ban the sender of a larger one."""
         return self._folders is not None and (self._folders.uploaded.size_of(digest) or 0) <= MAX_FILE_BYTES
 
     def _file(self, folders: ImageFolders, digest: bytes) -> bytes | None:
-        """Return a file for a peer. The last large one is remembered, since each of its parts is a request."""
+        """Read a file for a peer. The last large file is cached, because each of its chunks is a separate request."""
         if digest == self._last[0] and folders.held((digest,)):
             return self._last[1]
         data = folders.get(digest) if self._fits(digest) else None
@@ -116,7 +116,7 @@ class ImageServer:
         return found
 
     async def files(self, peer: PeerId, message: GetFiles) -> Files:
-        """Answer with images, as many as fit."""
+        """Answer a request for files with as many as fit into one message, or none if the peer is over its limit."""
         now = time.monotonic()
         allowance = self._allowances.get(peer)
         if allowance is None:

@@ -1,8 +1,8 @@
-"""The files that were uploaded to this node: in a local folder, or in a bucket if one is set.
+"""Stores the files uploaded to this node, in a local folder or in an S3 bucket if one is configured.
 
-Owns where they are and how much space they take. Which files may be stored is the caller's decision. Files that are in
-the folder when a bucket is set are served from there until `maintain` has moved them. Calls block; make them in an
-executor. Threads may share the object.
+The caller decides which files may be stored. Files that were local before a bucket was configured are served
+from the folder until `maintain` has moved them. The class is thread-safe. Calls block, so make them in an
+executor.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from .hashed_files import FOLDER_MODE, HashedFiles
 
 
 class UploadedFiles(HashedFiles):
-    """The files that were uploaded to this node. `open` comes before the totals are read."""
+    """The files that were uploaded to this node. Call `open` before reading `count` or `size_bytes`."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
-        """Nothing is opened yet."""
+        """`remote` is the S3 bucket for new uploads, if any. Nothing is opened until `open` is called."""
         super().__init__(root)
         self.remote = remote
         self._local = HashedFiles(root)
@@ -50,16 +50,16 @@ class UploadedFiles(HashedFiles):
 
     @property
     def count(self) -> int:
-        """How many files there are."""
+        """Number of uploaded files, local and in the bucket."""
         return self._local_count + (0 if self.remote is None else self.remote.index.count)
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all files."""
+        """Total size of the uploaded files, local and in the bucket."""
         return self._local_bytes + (0 if self.remote is None else self.remote.index.size_bytes)
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return a file's bytes, or the first of them; None if it is not here. Raises StorageUnavailable."""
+        """Return a file, or its first `size` bytes, or None if it is missing. Raises StorageUnavailable."""
         data = self._local.get(digest, size=size)
         return self.remote.get(digest, size=size) if data is None and self.remote is not None else data
 
@@ -67,7 +67,7 @@ class UploadedFiles(HashedFiles):
         return digest in self._local or (self.remote is not None and digest in self.remote)
 
     def among(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these files are here."""
+        """Return those of `digests` that are stored locally or in the bucket."""
         found = self._local.among(digests)
         if self.remote is not None:
             found.update(digest for digest in digests if digest in self.remote)
@@ -85,12 +85,12 @@ class UploadedFiles(HashedFiles):
         return None if self.remote is None else self.remote.index.size_of(digest)
 
     def written_before(self, time_s: float, *, first: int) -> list[bytes]:
-        """Return the files whose hash begins with a byte and that came before a Unix time."""
+        """Return the hashes that start with the byte `first` and whose files were stored before a Unix time."""
         remote = [] if self.remote is None else self.remote.index.stored(first, before_s=time_s)
         return [*self._local.written_before(time_s, first=first), *remote]
 
     def write(self, digest: bytes, data: bytes, *, time_s: int | None = None) -> None:
-        """Store a file, dated `time_s` if it stays in the folder. Raises StorageUnavailable."""
+        """Store a file. `time_s` sets its modification time if it is stored locally. Raises StorageUnavailable."""
         if self.remote is not None:
             self.remote.write(digest, data)
             return
@@ -101,13 +101,16 @@ class UploadedFiles(HashedFiles):
                 self._local_bytes += len(data)
 
     def remove(self, digests: Iterable[bytes]) -> int:
-        """Delete files and return how many were here. This works during an outage of the bucket, too."""
+        """Delete files and return how many existed. This also works while the bucket is unavailable."""
         digests = list(digests)
         removed = sum(map(self._remove_local, digests))
         return removed + (0 if self.remote is None else self.remote.index.begin_delete(digests))
 
     def maintain(self) -> bool:
-        """Do one step of the work in the bucket; True if there is more. Raises StorageUnavailable."""
+        """Do one step of bucket maintenance or of moving local files there. Return True if more remains.
+
+        Raises StorageUnavailable.
+        """
         if self.remote is None:
             return False
         if self.remote.maintain():

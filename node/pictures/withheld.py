@@ -1,4 +1,4 @@
-"""The files that a node hands to nobody: those that its operator hides, and those that the chain says not to publish."""
+"""Determines which files a node must not serve: those hidden by its operator or restricted by the chain."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ from .hidden import HiddenPictures
 
 
 class WithheldFiles(HiddenPictures):
-    """Hidden, erased, withdrawn and unpublished files, and plain ones of private batches.
+    """The set of hidden, erased, withdrawn and unpublished files, and unencrypted files of private batches.
 
-    Calls read the store; make them in an executor.
+    Calls read the store, so make them in an executor.
     """
 
     def __init__(
         self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
     ) -> None:
-        """`folder` is that of the hidden ones. `held` shows which files of private batches are encrypted."""
+        """`folder` marks the operator's hidden files. `held` is read to check that private files are encrypted."""
         super().__init__(folder)
         self._chain = chain
         self._held = held
@@ -46,6 +46,10 @@ class WithheldFiles(HiddenPictures):
         }
 
     def _is_plain(self, digest: bytes) -> bool:
-        """Such a file was accepted for a stranger's public batch, before this node knew of the older private one."""
+        """Return whether a stored file is unencrypted.
+
+        A private file can be, if it was uploaded for another key's public batch before this node knew of the
+        older private one.
+        """
         head = None if self._held is None else self._held.get(digest, size=len(MAGIC))
         return head is not None and not is_sealed(head)

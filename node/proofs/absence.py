@@ -1,7 +1,6 @@
-"""Proofs that pixels are not registered, under the newest link or under the tip.
+"""Builds proofs that a pixel hash is not registered, anchored at the newest checkpoint or at the tip.
 
-Owns the collection of a file from one snapshot of the chain. It judges nothing: whoever receives the file checks it
-(`consensus.audit.absence_file`).
+Clients verify them with `consensus.audit.absence_file`.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _BUSY: Final = "another proof is being made; ask again in a few seconds"
 
 
 class AbsenceUnprovable(Exception):
-    """There is no such proof; `code` and the message say why."""
+    """A proof of absence cannot be built. `code` and `message` give the reason."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(message)
@@ -43,17 +42,17 @@ class AbsenceUnprovable(Exception):
 
 
 class AbsenceProver:
-    """Makes proofs one at a time: the first after a start reads all records. Safe to share between threads."""
+    """Builds proofs of absence one at a time, because the first after start-up reads all records. Thread-safe."""
 
     def __init__(self, links: LinkProver | None = None) -> None:
-        """Take the links from `links`; without it, from its own."""
+        """`links` supplies the checkpoint chain. By default, a new `LinkProver` is created."""
         self._links = links or LinkProver()
         self._lock = Lock()
 
     def prove(self, chain: ChainReader, trees: RunTrees, pixel_hash: bytes) -> bytes:
-        """Return the file for a pixel hash.
+        """Return an encoded proof that `pixel_hash` is not registered.
 
-        It speaks of the newest block that administrators vouched for, where a node can prove that one's state, else of
+        The proof is anchored at the newest checkpoint if this node can prove that block's state, otherwise at
         the tip.
 
         Raises:
@@ -75,7 +74,7 @@ class AbsenceProver:
 
 
 class _Collector:
-    """One snapshot, and the hash that is looked for."""
+    """Collects the proof of absence for one pixel hash from one snapshot of the chain."""
 
     def __init__(self, chain: ChainReader, trees: RunTrees, pixel_hash: bytes) -> None:
         self._chain = chain
@@ -83,7 +82,7 @@ class _Collector:
         self._pixel_hash = pixel_hash
 
     def collect(self, state: StateReader, anchor: SealedHeader, links: tuple[Link, ...]) -> bytes:
-        """Return the file under `anchor`, after which `state` is the state."""
+        """Return the encoded proof anchored at the block `anchor`. `state` must be the state after that block."""
         if not has_second_rules(anchor.header.version) or not anchor.height:
             raise AbsenceUnprovable(
                 "records-not-committed",

@@ -1,8 +1,8 @@
-"""Evidence for one registered image, collected from one snapshot of the chain.
+"""Collects the contents of a proof file for one registered image, from one snapshot of the chain.
 
-Owns which statements belong to the story of a batch (the stages that it names and those they build on, what
-was measured of its model, retractions, attestations) and where they are found. It judges nothing: whoever
-receives the evidence checks it (`consensus.audit.proofs`).
+Besides the image's record and batch, the evidence contains its provenance: the stages that the batch
+references and their inputs, measurements of the model, withdrawals and attestations. Clients verify it with
+`consensus.audit.proofs`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ __all__ = ["EvidenceUnavailable", "build_evidence", "collect_evidence", "collect
 
 
 def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
-    """Return the proof file of the record at a place of the active chain.
+    """Return the encoded proof file for the record at `place`, anchored at the tip.
 
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -65,7 +65,7 @@ def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
 
 
 def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
-    """Return what :func:`build_evidence` encodes; raises EvidenceUnavailable."""
+    """Return the evidence for the record at `place`, anchored at the tip. Raises EvidenceUnavailable."""
     tip = sealed_header(chain, chain.tip_hash())
     return _Collector(chain, chain.reader, tip).collect(place)
 
@@ -73,7 +73,9 @@ def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
 def collect_linked_evidence(
     chain: ChainReader, place: RecordPlace, state: PastState, links: tuple[Link, ...]
 ) -> Evidence:
-    """Return the evidence of a record under the last link's block, after which ``state`` is the state.
+    """Return the evidence for a record, anchored at the last checkpoint in `links`.
+
+    `state` must be the state after that checkpoint's block.
 
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -84,7 +86,7 @@ def collect_linked_evidence(
 
 
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
-    """Return what a state of protocol version 2 counts of a record."""
+    """Prove a record's withdrawal and attestation entries in the state. They exist since protocol version 2."""
     return Counts(
         withdrawn=_prove(state, Bucket.STAGES, withdrawn_key(batch, index)),
         attested=_prove(state, Bucket.STAGES, attested_key(batch, index, pixel_hash)),
@@ -96,19 +98,19 @@ def _prove(state: StateReader, bucket: Bucket, key: bytes) -> EntryProof:
 
 
 class _Collector:
-    """One snapshot, the blocks that were opened in it, and the proofs made from them."""
+    """Assembles the evidence for one record, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
-        """Prove under ``anchor``, after which ``state`` is the state."""
+        """All proofs lead to the block `anchor`. `state` must be the state after that block."""
         self.chain = chain
         self.state = state
         self.mentions = Mentions(chain)
         self.anchor = anchor
         self.bodies: dict[int, Body] = {}
         self.blocks: dict[int, BlockProof] = {}
-        """By height, in the order of the evidence."""
+        """Inclusion proofs of the blocks used so far, by height, in the order in which the evidence lists them."""
         self.after: list[Statement] = []
-        """Retractions that came after the anchor."""
+        """Withdrawals that are in blocks above the anchor."""
 
     def collect(self, place: RecordPlace) -> Evidence:
         batch = self._statement(place.place)
@@ -155,7 +157,7 @@ class _Collector:
             body = None if block_hash is None else self.chain.body(block_hash)
             if body is None:
                 if height <= self.anchor.height:
-                    self.chain.statements_at(height)  # raises when the body is gone, but was not pruned
+                    self.chain.statements_at(height)  # raises if the body was lost, not pruned
                 raise EvidenceUnavailable(f"the body of block {height}")
             self.bodies[height] = body
         return self.bodies[height]
@@ -180,7 +182,7 @@ class _Collector:
         )
 
     def _block(self, height: int) -> int:
-        """Return the number of a block in the evidence, adding it when it is new."""
+        """Return a block's index in the evidence, adding the block's proof if it is not there yet."""
         if height not in self.blocks:
             sealed = sealed_header(self.chain, self.chain.block_hash(height))
             is_anchor = height == self.anchor.height
@@ -209,7 +211,7 @@ class _Collector:
         return CheckpointProof(entry=entry, path=prove_history(self.state, height))
 
     def _related(self, batch: Statement, record: Record, index: int) -> list[Mention]:
-        """Return the statements that belong to the story, each once, the most telling ones first."""
+        """Return the distinct statements of a record's provenance that fit into a proof file, most important first."""
         told: dict[bytes, Mention] = {}
         for found in self._groups(batch, record, index):
             group = tuple(item for item in found if item[0].height <= self.anchor.height)
@@ -223,7 +225,11 @@ class _Collector:
         return list(told.values())
 
     def later(self, told: Evidence, link: Link) -> tuple[Statement, ...]:
-        """Return who withdrew since the anchor what is told, as far as the anchor's state shows their right to it."""
+        """Return the withdrawals above the anchor that target a statement in the evidence.
+
+        Only those by the target's author or by an administrator at the anchor are included, because the proof
+        cannot show anyone else's authority.
+        """
         authors = {proof.statement.id: proof.statement.author for proof in (told.batch, *told.statements)}
         found = []
         for statement in self.after:
@@ -234,9 +240,9 @@ class _Collector:
         return tuple(dict.fromkeys(found))[:MAX_LATER]
 
     def _groups(self, batch: Statement, record: Record, index: int) -> Iterator[tuple[Mention, ...]]:
-        """Yield what is told together or not at all: a statement and who withdrew it.
+        """Yield related statements in groups that must be included together, such as a stage and its withdrawals.
 
-        What the batch names and the retractions of that and of the batch fit in any case. Strangers' words come last.
+        The batch's own stages and withdrawals come first and always fit. Third parties' statements come last.
         """
         header = batch.header.batch
         named = () if header is None else (header.model, header.clustering, header.filter)
@@ -256,7 +262,7 @@ class _Collector:
         yield from map(self._with_retractions, others)
 
     def _naming(self, author: bytes) -> tuple[Mention, ...]:
-        """Return who gave the author a name; nothing when that was pruned, since an image does without."""
+        """Return the statements that gave the author a display name, or none if pruned: the name is optional."""
         found = naming_statements(self.chain, StateView(self.chain.reader), author)
         try:
             for place, _ in found:
@@ -276,7 +282,7 @@ class _Collector:
             yield place, self._statement(place)
 
     def _inputs(self, statements: Iterator[Statement]) -> Iterator[Mention]:
-        """Walk from stages to what they were made from, nearest first."""
+        """Yield the input stages of `statements` transitively, breadth first."""
         waiting = list(statements)
         seen = {statement.id for statement in waiting}
         while waiting and len(seen) <= MAX_STATEMENTS:

@@ -1,7 +1,7 @@
-"""What a node may do with an image file, according to the chain.
+"""Determines from the chain whether an image file is public, private, unpublished, withdrawn or erased.
 
-Anyone can register any hash, so only the claims of the key that registered a file first count.
-Calls read the store; make them in an executor.
+Anyone can register any hash, so only registrations by the key that registered a file first count. Calls read
+the store, so make them in an executor.
 """
 
 from __future__ import annotations
@@ -19,20 +19,20 @@ from ..blocks.index import ChainReader, Place
 from .mentions import Mentions
 
 CLAIMS_MAX: Final = 64
-"""Registrations of one file that are looked at, the oldest first."""
+"""Most registrations of one file that are considered, oldest first."""
 BATCHES_KEPT: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchChoice:
-    """Whose a batch is, and how much of it they made public."""
+    """A batch's author, and the publication level that the author chose for its files."""
 
     author: bytes
     publication: Publication
 
     @classmethod
     def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
-        """Read a batch's header; `model` is the stage that it names, if that is not on the chain yet."""
+        """Read the choice from a batch's header. Pass `model` if the batch's model stage is not on the chain yet."""
         batch = header.batch
         if model is None and batch is not None and batch.public and batch.model != ABSENT:
             found = chain.statement(batch.model)
@@ -45,11 +45,11 @@ class BatchChoice:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FileStatus:
-    """The state of a registered file, and who decides about it."""
+    """The publication state of a registered file, and the key that controls it."""
 
     state: FileState
     author: bytes
-    """Of its oldest claim."""
+    """The key that registered the file first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,27 +58,26 @@ class _Batch:
     block_hash: bytes | None
     choice: BatchChoice
     tip: bytes = b""
-    """As of which the rest is true."""
+    """Hash of the tip at which `withdrawn` and `erased` were read."""
     withdrawn: frozenset[int | None] = frozenset()
     erased: frozenset[int | None] = frozenset()
-    """Both hold numbers of records; None stands for all."""
+    """Indexes of the erased records, where None means the whole batch. `withdrawn` has the same form."""
 
 
 class FileStates:
-    """Answers by file hash, and remembers the batches that it has read. Threads may share it."""
+    """Looks up the publication state of files by hash, with a cache of batches. Thread-safe."""
 
     def __init__(self) -> None:
-        """Remember none yet."""
         self._batches: dict[Place, _Batch] = {}
         self._lock = Lock()
 
     def status(
         self, chain: ChainReader, digest: bytes, waiting: Sequence[BatchChoice] = ()
     ) -> FileStatus | None:
-        """Return how a file stands; None if nobody registered it. `waiting` are its batches in the mempool."""
+        """Return a file's status, or None if it is not registered. `waiting` are its batches in the mempool."""
         places = chain.claims_of_file(digest, limit=CLAIMS_MAX)
         claims = [(self._batch(chain, place.place), place.record) for place in places]
-        # The order of waiting batches is still open, so the one that shows least counts as the oldest.
+        # Unconfirmed batches have no order yet, so the most restrictive one counts as the oldest.
         pending = sorted(waiting, key=lambda item: item.publication.openness)
         if not claims and not pending:
             return None
@@ -95,12 +94,12 @@ class FileStates:
         return FileStatus(state=state, author=author)
 
     def state(self, chain: ChainReader, digest: bytes) -> FileState | None:
-        """Return the state alone."""
+        """Return a file's publication state, or None if it is not registered."""
         found = self.status(chain, digest)
         return None if found is None else found.state
 
     def publication_at(self, chain: ChainReader, place: Place) -> Publication:
-        """Return the choice of the batch at a place, whatever other batches say about its files."""
+        """Return the publication level of the batch at `place`, ignoring other batches with the same files."""
         return self._batch(chain, place).choice.publication
 
     def _batch(self, chain: ChainReader, place: Place) -> _Batch:

@@ -1,6 +1,6 @@
-"""What a node says of an image on its own chain: the same judgement that auditors reach from its evidence.
+"""Computes a node's own audit result for an image, with the same code that auditors run on its evidence.
 
-Owns nothing but the way there. The node checked every block of its chain, so its tip vouches.
+The node has validated its whole chain, so its tip serves as the trust anchor.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .evidence import build_evidence
 from .unavailable import EvidenceUnavailable
 
 JUDGED_MAX: Final = 16
-"""Registrations of one image that are judged, the oldest first, as an audit does."""
+"""Most registrations of one image that are evaluated, oldest first, as in an audit."""
 
 
 def judge_places(
@@ -30,10 +30,10 @@ def judge_places(
     change: str = "",
     search: Search | None = None,
 ) -> tuple[Judgement, tuple[RecordPlace, ...]]:
-    """Judge an image by the places of its registrations, the oldest first; return also those that were judged.
+    """Evaluate an image's registrations, given oldest first. Return the result and the positions evaluated.
 
-    The others lie in bodies that this node no longer keeps. The oldest decides, so without it none is judged.
-    ``distance``, ``change`` and ``search`` are as in `consensus.audit.judgement.judge`.
+    Pruned registrations are skipped. The oldest one decides the result, so if it is pruned, none is
+    evaluated. `distance`, `change` and `search` are as in `consensus.audit.judgement.judge`.
     """
     found: dict[RecordPlace, Evidence] = {}
     for place in islice(places, JUDGED_MAX):

@@ -1,6 +1,7 @@
-"""Old links, kept in a file: the way back to their blocks is long, and what leads there may be pruned meanwhile.
+"""Caches old links of the checkpoint chain in a file.
 
-Owns the file. What is read from it is checked like links from a stranger, so damage costs only the work again.
+Rebuilding them is slow, and impossible once the data is pruned. The file is verified like untrusted input
+when it is read, so damage only costs a rebuild.
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ from ...consensus.params import Genesis
 from ...media.files.writing import Durability, write_file
 
 Kept = dict[tuple[bytes, Board], Link]
-"""By the block's hash and the administrators whose votes count."""
+"""Checkpoint links by block hash and by the set of administrators whose votes count."""
 
 _MAX_BYTES = MAX_LINKS * (MAX_LINK_BYTES + MAX_KEYS * HASH_BYTES + 16)
 
 
 def read_links(path: Path, genesis: Genesis) -> Kept:
-    """Return the links in a file that hold; none when it is missing or damaged."""
+    """Load the cached checkpoint links, stopping at the first invalid one. A missing file gives none."""
     found: Kept = {}
     try:
         for item in as_list(unpack(path.read_bytes(), max_bytes=_MAX_BYTES), "links", max_items=MAX_LINKS):
@@ -37,7 +38,7 @@ def read_links(path: Path, genesis: Genesis) -> Kept:
 
 
 def write_links(path: Path, links: Kept) -> None:
-    """Keep links, in place of what was there. A disk that is full keeps none."""
+    """Replace the cache file with `links`. Write errors, such as a full disk, are ignored."""
     items = [[known.encode(), link.encode()] for (_, known), link in links.items()]
     with suppress(OSError):
         write_file(path, pack(items), durability=Durability.NONE)

@@ -1,7 +1,6 @@
-"""What light clients ask of a node: roles under the tip, and headers with the proof of their seals' authority.
+"""Builds proofs for light clients: of a key's role at the tip, and that each header's producer was authorised.
 
-Owns the pages of headers, and the marks on the way back to old ones. Whoever receives the proofs checks them
-(`consensus.audit.state_proof`, `consensus.audit.light`).
+Clients verify them with `consensus.audit.state_proof` and `consensus.audit.light`.
 """
 
 from __future__ import annotations
@@ -20,40 +19,41 @@ from .past_state import ROOT_KEY, Mark, PastState, sealed_header
 __all__ = ["MARK_BLOCKS", "ROOT_KEY", "HeaderProver", "PastState", "prove_role"]
 
 MARK_BLOCKS: Final = 4_096
-"""Blocks between two states that are remembered on the way back from the tip."""
+"""Interval, in blocks, at which past states are cached while rewinding from the tip."""
 
 
 def prove_role(chain: ChainReader, role: Role, key: bytes) -> bytes:
-    """Return the encoded proof of what the tip's state knows of (role, key).
+    """Return an encoded proof of the tip's state entry for this role and key.
 
     Raises:
-        EvidenceUnavailable: the tip's header is not stored.
+        StoreDamaged: the tip's header is not stored.
     """
     return RoleProof.make(chain.reader, sealed_header(chain, chain.tip_hash()), role, key).encode()
 
 
 class HeaderProver:
-    """Proves headers of the active chain, page by page; safe to share between threads.
+    """Serves pages of active headers, each with proof that its producer was authorised. Thread-safe.
 
-    The way back from the tip is long for old headers, so its marks are kept: the states at some of its blocks, as
-    what is different there from the state after `_base`, a block that was the tip then.
+    Old headers need the state rewound a long way, so intermediate states are cached. Each is kept as its
+    difference from the state after `_base`, an earlier tip.
     """
 
     def __init__(self, mark_blocks: int = MARK_BLOCKS) -> None:
-        """Keep a mark every so many blocks."""
+        """`mark_blocks` is the interval, in blocks, between cached states."""
         self._mark_blocks = mark_blocks
         self._lock = Lock()
         self._base: SealedHeader | None = None
         self._marks: dict[int, Mark] = {}
 
     def prove(self, chain: ChainReader, first: int, count: int) -> tuple[ProvenHeader, ...]:
-        """Return up to ``count`` headers from height ``first`` on, at least 1, lowest first.
+        """Return up to `count` proven headers in ascending order, starting at height `first` (1 or more).
 
-        The role of a key is proven once for each sub-root of roles.
+        A producer's role is proven only once for each root of the roles tree.
 
         Raises:
-            EvidenceUnavailable: undo data on the way was pruned, or the node began with a snapshot above ``first``.
-            StoreDamaged: what is stored does not read back.
+            EvidenceUnavailable: undo data is missing, for example because the node started from a later
+                snapshot.
+            StoreDamaged: stored data cannot be decoded.
         """
         state = PastState(chain)
         last = min(first + count - 1, state.height)
@@ -75,25 +75,25 @@ class HeaderProver:
             ProvenHeader(
                 sealed=sealed,
                 sub_roots=roots,
-                # Proven where it is used first, and not again.
+                # Only the first header that needs a role proof carries it.
                 role=roles.pop((roots[ROLES_ROOT], sealed.header.producer), None),
             )
             for sealed, roots in found
         )
 
     def _go_back(self, chain: ChainReader, state: PastState, height: int) -> None:
-        """Take the tip's state back to the block at ``height``, from the nearest mark above it."""
+        """Rewind `state` from the tip to `height`, jumping to the nearest cached state above it if there is one."""
         tip, base = state.block, self._base
         if base is not None and chain.block_hash(base.height) != base.hash:
             base, self._marks = None, {}
         if base is not None and height >= base.height and tip.height - height >= self._mark_blocks:
-            base, self._marks = None, {}  # the chain has grown long since: begin anew
+            base, self._marks = None, {}  # the cache is far behind the tip: start over
         if base is not None:
             while state.height > max(base.height, height):
                 state.step_back()
             if height >= base.height:
                 return
-            # The marks tell what is different from the state after the new tip from now on.
+            # Rebase the cached states onto the new tip.
             self._marks = {at: mark.on(state.changed) for at, mark in self._marks.items()}
             above = [at for at in self._marks if at >= height]
             if above:

@@ -1,7 +1,9 @@
-"""Links from the genesis to the newest block that administrators vouched for, collected from one snapshot.
+"""Builds the checkpoint chain that leads from the genesis to the newest checkpoint.
 
-Owns the choice of links (as few as every auditor can follow to the highest block), where their votes lie, and what is kept of them between
-questions. Whoever receives them checks them (`consensus.audit.checkpoint_chain`).
+Each *link* is a checkpoint with the administrators' votes for it and a proof of who the administrators are
+after it. An auditor who has only the genesis file can thus follow changes of administrators. This module
+picks as few links as possible, collects their votes and caches them. Clients verify them with
+`consensus.audit.checkpoint_chain`.
 """
 
 from __future__ import annotations
@@ -39,35 +41,38 @@ from .past_state import ROOT_KEY, STANDING, Altered, Mark, PastState
 from .unavailable import EvidenceUnavailable
 
 BLOCKS_BACK_MAX: Final = 250_000
-"""How far below the tip a block may lie whose state is worked out: a month of blocks, some seconds of work, once."""
+"""Furthest that the state is rewound for the newest checkpoint: a month of blocks, a few seconds of work."""
 
 OLD_BLOCKS_BACK_MAX: Final = 4_000_000
-"""The same for the blocks of older links, of which only administrators are needed: more than a year, half a minute."""
+"""Furthest that the state is rewound for older checkpoints: over a year of blocks, half a minute of work.
+
+Only their administrators are needed, not their whole state.
+"""
 
 PATIENCE_SECONDS: Final = 1.0
-"""How long a question waits for another one that does this work, before it is answered without links."""
+"""How long a request waits while another builds the checkpoint chain, before it is answered without one."""
 
 CHANGES_MAX: Final = 200_000
-"""Entries that may differ between such a state and the tip's; they are kept in memory, about 60 MB of them."""
+"""Most entries in which a rewound state may differ from the tip's. That many take about 60 MB of memory."""
 
 
 Linked = tuple[PastState, tuple[Link, ...]]
-"""The state after the last link's block, and the links."""
+"""The state after the newest checkpoint, and the checkpoint chain that leads to it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """A block that is to become a link, and the administrators whose votes count for it."""
+    """A planned link of the checkpoint chain: a block, and the administrators whose votes count for it."""
 
     height: int
     block_hash: bytes
     known: Board
     quorum: int
     skipped: frozenset[Board] = frozenset()
-    """The administrators after each checkpoint since the link before. An auditor may remember any of them."""
+    """The administrator sets after checkpoints skipped since the previous link. An auditor may trust any of them."""
 
     def is_signed(self, genesis: Genesis, voters: AbstractSet[bytes]) -> bool:
-        """Tell whether voters include a quorum of the known administrators, and of all skipped ones."""
+        """Return whether `voters` include a quorum of the `known` administrators and of each `skipped` set."""
         counting = voters & self.known.keys
         return all(
             len(counting & board.keys) >= board.needed(genesis) for board in (self.known, *self.skipped)
@@ -75,12 +80,12 @@ class Step:
 
     @property
     def key(self) -> tuple[bytes, Board]:
-        """What a link is kept under."""
+        """The key under which this step's link is cached."""
         return self.block_hash, self.known
 
 
 Ways = dict[tuple[Board, frozenset[Board]], tuple[Step, ...]]
-"""Steps from the genesis, by the administrators that they lead to and those that they have skipped since."""
+"""Shortest paths of checkpoints from the genesis, by the administrator set reached and the sets skipped since."""
 
 
 def plan(
@@ -91,11 +96,12 @@ def plan(
     *,
     for_every_auditor: bool = False,
 ) -> tuple[Step, ...]:
-    """Return the fewest steps from the genesis to the highest block that can be reached, lowest first.
+    """Return the shortest checkpoint chain from the genesis to the highest reachable checkpoint, lowest first.
 
-    ``endorsed`` ascends by height; ``quorums`` has each changed quorum by the height of the block that changed it. Of
-    each set of administrators with their quorum the shortest way there is kept. With ``for_every_auditor``, a step may skip
-    a checkpoint only if a quorum of the administrators after that one signed it too (`SeenLink.accept`).
+    `endorsed` must ascend by height. `quorums` maps the height of each change of the quorum to the new value.
+    The search keeps the shortest path to each set of administrators and its quorum. With `for_every_auditor`,
+    a step may skip a checkpoint only if a quorum of the administrators after that checkpoint signed it too
+    (`SeenLink.accept`).
     """
     ways: Ways = {(Board.of(genesis), frozenset()): ()}
     highest: tuple[Step, ...] = ()
@@ -129,7 +135,7 @@ def plan(
 
 
 def _skipping(ways: Ways, board: Board) -> Ways:
-    """Return the ways as they are once they have skipped a checkpoint with these administrators after it."""
+    """Return the paths after each has skipped a checkpoint whose administrators are `board`."""
     found: Ways = {}
     for (known, skipped), steps in ways.items():
         _keep_shorter(
@@ -144,20 +150,20 @@ def _keep_shorter(ways: Ways, end: tuple[Board, frozenset[Board]], steps: tuple[
 
 
 class LinkProver:
-    """Proves registrations under the newest link; safe to share between threads."""
+    """Builds proof files anchored at the newest checkpoint, and caches the checkpoint chain. Thread-safe."""
 
     def __init__(self, kept: Path | None = None) -> None:
-        """Keep old links in a file, if one is named."""
+        """`kept`, if given, is the file in which old links are cached across restarts."""
         self._lock = Lock()
         self._file = kept
         self._planned: tuple[bytes | None, list[tuple[Step, ...]]] = (None, [])
-        """The root of the entries that were planned from, and the plans, the preferred one first."""
+        """The root of the parameters tree when the plans were made, and the plans in order of preference."""
         self._links: Kept | None = None
         self._kept: tuple[SealedHeader, Mark] | None = None
-        """A block that was the tip, and the state after the last link's block as it was told from there."""
+        """An earlier tip, and the newest checkpoint's state as a difference from that tip's state."""
 
     def prove(self, chain: ChainReader, place: RecordPlace) -> bytes:
-        """Return the proof file of a record: under the last link's block if that covers it, else under the tip.
+        """Return a record's proof file, anchored at the newest checkpoint if that covers it, else at the tip.
 
         Raises:
             EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -168,9 +174,10 @@ class LinkProver:
         return collect_linked_evidence(chain, place, *found).encode()
 
     def newest(self, chain: ChainReader, height: int = 0) -> tuple[Linked | None, bool]:
-        """Return what the links lead to, None when it does not cover a height, and whether that is so at this tip.
+        """Return the newest checkpoint's state and chain, and whether this result may be cached for the tip.
 
-        It is not when another question was at work on the links.
+        The first value is None if no provable checkpoint covers `height`. The result is (None, False) if
+        another request held the lock for too long.
         """
         if not self._lock.acquire(timeout=PATIENCE_SECONDS):
             return None, False
@@ -180,7 +187,7 @@ class LinkProver:
             self._lock.release()
 
     def state_at_hand(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
-        """Return the state after the last link's block, if it is that block and was worked out at this tip."""
+        """Return the cached state after the newest checkpoint if that is `block_hash` and the tip is unchanged."""
         kept = self._kept
         if kept is None or (kept[0].hash, kept[1].block.hash) != (chain.tip_hash(), block_hash):
             return None
@@ -199,7 +206,11 @@ class LinkProver:
         return None
 
     def _plans(self, chain: ChainReader) -> list[tuple[Step, ...]]:
-        """Return the steps that every auditor can follow, if they reach as high, and then the fewest that a newcomer can."""
+        """Return the candidate checkpoint chains in order of preference.
+
+        The chain that every auditor can follow comes first, if it reaches as high. The last is the shortest
+        one, for auditors who start from the genesis.
+        """
         root = chain.reader.get(Table.PARAMETERS_TREE, ROOT_KEY)
         if self._planned[0] != root or not self._planned[1]:
             facts = (
@@ -214,7 +225,7 @@ class LinkProver:
         return self._planned[1]
 
     def _state(self, chain: ChainReader, step: Step) -> PastState:
-        """Return the state after a step's block, by way of the one that is kept if it is the same."""
+        """Return the state after a step's block, reusing the cached state if it is for the same block."""
         state = PastState(chain, STANDING)
         tip = state.block
         if self._kept is not None:
@@ -227,7 +238,7 @@ class LinkProver:
         return state
 
     def _collect(self, chain: ChainReader, steps: tuple[Step, ...], last: PastState) -> tuple[Link, ...]:
-        """Return the links of the steps. Each is made once, and all but the last are kept for good."""
+        """Build the link for each step that is not cached, and save all but the newest to the cache file."""
         links, state, is_new = self._links, last, False
         if links is None:
             links = {} if self._file is None else read_links(self._file, _genesis(chain))
@@ -240,7 +251,9 @@ class LinkProver:
             elif step.skipped and not step.is_signed(
                 _genesis(chain), {vote.author for vote in links[step.key].votes}
             ):
-                with suppress(EvidenceUnavailable):  # the link as it is still serves newcomers
+                with suppress(
+                    EvidenceUnavailable
+                ):  # the old link still serves auditors who start from the genesis
                     links[step.key] = replace(links[step.key], votes=_votes(chain, step))
                     is_new = is_new or step is not steps[-1]
         self._links = {step.key: links[step.key] for step in steps}
@@ -254,7 +267,7 @@ def _genesis(chain: ChainReader) -> Genesis:
 
 
 def _go_back(state: PastState, height: int, blocks_max: int) -> None:
-    """Take a state back to the block at a height; EvidenceUnavailable when that is too far, or undo data is gone."""
+    """Rewind `state` to `height`. Raises EvidenceUnavailable if that is too far or undo data is missing."""
     if state.height - height > blocks_max:
         raise EvidenceUnavailable(f"the state after block {height}")
     while state.height > height:
@@ -276,7 +289,7 @@ def _link(chain: ChainReader, step: Step, state: PastState) -> Link:
 
 
 def _votes(chain: ChainReader, step: Step) -> tuple[Statement, ...]:
-    """Return the votes of the first blocks that hold enough of them, ascending by author."""
+    """Collect the votes for a step's block from the blocks above it until they suffice, sorted by author."""
     found: dict[bytes, Statement] = {}
     genesis = _genesis(chain)
     for votes in votes_above(chain, step.height, step.block_hash):

@@ -1,8 +1,8 @@
-"""What is said on the chain about a batch or a model: retractions, attestations, measurements.
+"""Finds the statements that refer to a batch or model: withdrawals, erasures, attestations and measurements.
 
-Owns which of these statements are told when there are more than anybody wants to read: each author has a share,
-and of the statements in a share the oldest are told. What stands cannot be pushed out by what is said later, and
-whoever says bad things of a model cannot be drowned by the same author's next ones. It judges none of them.
+If there are too many to report, each author gets a quota, which is filled with that author's oldest
+statements. Later statements thus cannot push out earlier ones, and an unfavourable measurement cannot be
+hidden by flooding.
 """
 
 from __future__ import annotations
@@ -20,31 +20,31 @@ from ...consensus.statement import ABSENT, Statement
 from ..blocks.index import ChainReader, Place, picked
 
 ATTESTATIONS_TOLD: Final = 8
-"""Of one record by others than the batch's author, one of each."""
+"""Most third-party attestations reported for one record, at most one per author."""
 
 MEASUREMENTS_EACH: Final = 3
-"""Of one model by one author, for each type of stage."""
+"""Most measurements of one model that are reported per author and stage type."""
 
 STRANGERS_MEASUREMENTS_TOLD: Final = 16
-"""Of one model, by others than its author, together."""
+"""Most measurements of one model that are reported from all third parties together."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
-"""Blocks that one search for attestations or measurements opens, from the oldest on."""
+"""Most blocks that one search for attestations or measurements reads, oldest first."""
 
 Mention = tuple[Place, Statement]
 
 
 class Mentions:
-    """Searches in one snapshot of the active chain; the block opened last is kept, since mentions come together."""
+    """Finds statements that refer to a given one, in one snapshot. The last block read is cached."""
 
     def __init__(self, chain: ChainReader) -> None:
-        """Read through `chain`, whose reader must stay open."""
+        """The reader of `chain` must stay open."""
         self._chain = chain
         self._height = -1
         self._statements: tuple[Statement | None, ...] = ()
 
     def retractions(self, target: bytes, record: int | None = None) -> tuple[Mention, ...]:
-        """Return who withdrew a statement, or one record of a batch; all blocks are searched."""
+        """Return the withdrawals of a statement, or of one `record` of a batch: the oldest of each author."""
         found: dict[bytes, Mention] = {}
         for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
             payload = statement.decode_payload()
@@ -55,7 +55,7 @@ class Mentions:
         return tuple(found.values())
 
     def withdrawals(self, batch: bytes) -> dict[int | None, tuple[Statement, ...]]:
-        """Return the same by record, for all records of a batch at once; None stands for the batch."""
+        """Return all withdrawals in a batch by record index. The key None means the whole batch."""
         found: dict[int | None, dict[bytes, Statement]] = {}
         for _, statement in self._naming(batch, Kind.RETRACT, blocks_max=None):
             payload = statement.decode_payload()
@@ -72,7 +72,7 @@ class Mentions:
         return tuple(item for item in found if item is not None)
 
     def attestations(self, batch: Statement, record: int, pixel_hash: bytes) -> tuple[Mention, ...]:
-        """Return who attests one record with these pixels; the batch's own author comes last."""
+        """Return the attestations of one record with this pixel hash. One by the batch's own author comes last."""
         found: dict[bytes, Mention] = {}
         own: dict[bytes, Mention] = {}
         for place, statement in self._naming(batch.id, Kind.ATTESTATION, blocks_max=BLOCKS_OPENED_MAX):
@@ -90,7 +90,7 @@ class Mentions:
         return (*islice(found.values(), ATTESTATIONS_TOLD), *own.values())
 
     def records(self, batch: bytes) -> frozenset[int]:
-        """Return the records of a batch that a retraction, an erasure or an attestation names, told or not."""
+        """Return the indexes of a batch's records that have their own withdrawal, erasure or attestation."""
         named = {record for record in self._chain.erasures_of(batch) if record is not None}
         for kind, blocks_max in ((Kind.RETRACT, None), (Kind.ATTESTATION, BLOCKS_OPENED_MAX)):
             for _, statement in self._naming(batch, kind, blocks_max=blocks_max):
@@ -100,7 +100,7 @@ class Mentions:
         return frozenset(named)
 
     def measurements(self, model: bytes, author: bytes) -> tuple[tuple[Mention, ...], tuple[Mention, ...]]:
-        """Return what the model's author measured of it, and what others did."""
+        """Return the measurements of a model in two groups: those by its `author`, and those by others."""
         own: list[Mention] = []
         others: list[Mention] = []
         shares: Counter[tuple[bytes, int]] = Counter()

@@ -1,6 +1,6 @@
-"""The names of keys that administrators vouched for, as this node's chain has them.
+"""Finds the display names that administrators gave to keys in approved role proposals.
 
-Owns the search through approved proposals. Which names are allowed, and which look alike, is for `consensus.audit.names`.
+`consensus.audit.names` decides which names are valid and which are confusingly similar.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from .mentions import Mention
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Naming:
-    """A proposal that opened a role of a key and gave it a name."""
+    """An approved proposal that granted a role to a key and gave the key a name."""
 
     proposal: bytes
     key: bytes
@@ -29,7 +29,7 @@ class Naming:
 
 
 def names_of(chain: ChainReader, state: StateView) -> dict[bytes, str]:
-    """Return the names of keys. The newest of a key counts; one that looks like another key's older name does not."""
+    """Return each named key's newest name, ignoring names that resemble another key's older one."""
     names: dict[bytes, str] = {}
     for naming in sorted(_namings(chain, state, b""), key=lambda item: (item.since, item.proposal)):
         others = (name for key, name in names.items() if key != naming.key)
@@ -54,7 +54,7 @@ def naming_statements(chain: ChainReader, state: StateView, key: bytes) -> tuple
 
 
 def _namings(chain: ChainReader, state: StateView, key: bytes) -> Iterator[Naming]:
-    """Yield the namings of a key, or with no key those of all."""
+    """Yield the approved proposals that named `key`, or those of all keys if `key` is empty."""
     prefix = proposal_key(b"")
     for row, value in chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix)):
         if key not in value:

@@ -1,7 +1,7 @@
-"""Batches that were asked about last, opened: audits come in runs over one batch.
+"""Caches decoded batches, because audits often ask for many images of the same batch.
 
-Owns what the records of a batch have in common at one tip, and how much memory that takes. Whoever answers a question
-puts here what the next one about the same batch needs again.
+An entry contains what all records of a batch share at one tip. Request handlers add the parts that they
+compute.
 """
 
 from __future__ import annotations
@@ -18,52 +18,52 @@ from ..blocks.index import ChainReader, Place
 from .mentions import Mentions
 
 KEPT_BYTES: Final = 24 * 2**20
-"""Of all batches that are kept open, together. One that is larger is opened for every question."""
+"""Memory limit of the batch cache. A batch larger than this is decoded again for every request."""
 
 _OWN_BYTES: Final = 4_096
-"""What a batch takes beside its records, its tree and its proof files."""
+"""Estimated memory of a cached batch, apart from its records, Merkle tree and proof files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Around:
-    """A proof file but for what belongs to the record alone."""
+    """The encoded parts of a proof file before and after the record, which all records of a batch share."""
 
     before: bytes
     after: bytes
     counted_at: bytes | None
-    """Block after which the chain's counts of the record are proven; None under protocol version 1, which has none."""
+    """Hash of the block whose state proves the record's counts. None in protocol version 1, which has no counts."""
 
     @property
     def byte_count(self) -> int:
-        """How much memory it takes, about."""
+        """Approximate memory use."""
         return len(self.before) + len(self.after)
 
 
 @dataclass(slots=True, kw_only=True)
 class OpenBatch:
-    """A batch of the active chain, as of one tip."""
+    """A decoded batch of the active chain, with cached results that are valid at one tip."""
 
     tip: bytes
-    """Hash of the block after which all this holds."""
+    """Hash of the tip at which this entry is valid."""
     block_hash: bytes
     statement: Statement
-    """Without its payload."""
+    """The batch statement, without its payload."""
     batch: BatchHeader
     records: Records
     named: frozenset[int]
-    """Records that a retraction or an attestation names. What is told of the others is the same for all."""
+    """Indexes of records with their own withdrawal, erasure or attestation. All others share the cached results."""
     claim: dict[str, Any] | None = None
-    """What the API says of a record that nobody names."""
+    """The cached API description of a record that is not in `named`."""
     told: tuple[str, str] | None = None
-    """The JSON of that, before and after what belongs to the record alone."""
+    """The JSON text of `claim`, split into the parts before and after the record's own fields."""
     around: dict[bool, Around] = field(default_factory=dict)
-    """Proof files of records that nobody names, by whether there may be links."""
+    """The shared parts of proof files for records not in `named`, keyed by whether a checkpoint chain was requested."""
     _tree: Tree | None = None
     _growing: Lock = field(default_factory=Lock, compare=False)
 
     @property
     def tree(self) -> Tree:
-        """The tree over the records, computed when it is first asked for; threads that ask meanwhile wait for it."""
+        """The Merkle tree over the records. It is computed on first use, while other threads wait."""
         with self._growing:
             if self._tree is None:
                 self._tree = self.records.tree()
@@ -71,23 +71,22 @@ class OpenBatch:
 
     @property
     def byte_count(self) -> int:
-        """Return about how much memory the batch takes, its tree included."""
+        """Approximate memory use of the batch, including its Merkle tree."""
         files = sum(item.byte_count for item in self.around.values())
         return _OWN_BYTES + 2 * len(self.records.packed) + files
 
     def at(self, tip: bytes, named: frozenset[int]) -> OpenBatch:
-        """Return the same batch as of another tip."""
+        """Return a copy for another tip, without the cached results that depend on the tip."""
         return replace(self, tip=tip, named=named, claim=None, told=None, around={})
 
 
 class OpenBatches:
-    """Opens batches and keeps those that were asked for last; safe to share between threads."""
+    """A thread-safe LRU cache of decoded batches."""
 
     def __init__(self, kept_bytes: int = KEPT_BYTES) -> None:
-        """Start with none."""
         self._kept_bytes = kept_bytes
         self._kept: dict[Place, OpenBatch] = {}
-        """The one that was asked for last is the last one."""
+        """The cached batches, least recently used first."""
         self._lock = Lock()
 
     def open(self, chain: ChainReader, place: Place) -> OpenBatch | None:
@@ -101,7 +100,7 @@ class OpenBatches:
         return opened
 
     def at_hand(self, chain: ChainReader, place: Place) -> OpenBatch | None:
-        """Return the same if it is open at this tip already; else None."""
+        """Return the batch at `place` only if it is already cached for the current tip, otherwise None."""
         kept = self._asked(place)
         return kept if kept is not None and kept.tip == chain.tip_hash() else None
 
@@ -113,7 +112,7 @@ class OpenBatches:
             return kept
 
     def keep(self, place: Place, opened: OpenBatch) -> None:
-        """Keep a batch, or what was added to it, as far as there is room: the ones not asked for longest go."""
+        """Cache a new or grown batch, evicting the least recently used ones to stay within the memory limit."""
         with self._lock:
             self._kept.pop(place, None)
             self._kept[place] = opened

@@ -1,7 +1,7 @@
-"""Earlier states of the active chain: the tip's, taken back block by block.
+"""Reconstructs earlier ledger states by applying undo data to the tip's state, block by block.
 
-Owns the way back. The store keeps the last state only; undo data leads to those before it. A proof needs few parts of
-an earlier state in whole, and of the others the roots of their trees, so nothing else is taken along.
+The store keeps only the current state. A proof needs a few buckets of an earlier state in full and only the
+tree roots of the others, so nothing else is tracked.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from ..store.schema import Table
 from .unavailable import EvidenceUnavailable
 
 ROOT_KEY: Final = sparse.node_key(0, 0)
-"""Where a tree keeps its topmost node, which gives its root."""
+"""Key of a sparse Merkle tree's top node, which determines its root."""
 
 AUTHORITY: Final = frozenset({Bucket.ROLES, Bucket.ROLES_TREE, Bucket.META_STATE, Bucket.RECORD_INDEX})
-"""What tells who had which role, and which records there were."""
+"""The state buckets needed to prove roles and the set of registered records."""
 
 STANDING: Final = AUTHORITY | {
     Bucket.STAGES,
@@ -33,12 +33,12 @@ STANDING: Final = AUTHORITY | {
     Bucket.PARAMETERS,
     Bucket.PARAMETERS_TREE,
 }
-"""What tells how a registration stood: besides roles, what was withdrawn and which checkpoint was in force."""
+"""The state buckets needed to prove a registration's status: roles, withdrawals and the current checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
 class Altered:
-    """A state that differs from the one of `reader` in what is `changed`."""
+    """A state reader that overlays the entries in `changed` on those of `reader`."""
 
     reader: StateReader
     changed: Mapping[tuple[Bucket, bytes], bytes | None]
@@ -51,19 +51,19 @@ class Altered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mark:
-    """A state on the way back."""
+    """A saved past state: its block, and the entries in which it differs from a tip's state."""
 
     block: SealedHeader
     changed: dict[tuple[Bucket, bytes], bytes | None]
 
     def on(self, newer: dict[tuple[Bucket, bytes], bytes | None]) -> Mark:
-        """Return the same state, told from a later tip."""
+        """Rebase this state onto a later tip. `newer` is how the old tip's state differs from the new tip's."""
         return Mark(block=self.block, changed={**newer, **self.changed})
 
 
 @dataclass(frozen=True, slots=True)
 class _Place:
-    """A block on the way. Its header is left packed: hundreds of thousands may be passed."""
+    """A block passed while rewinding. Its header stays encoded, because there may be hundreds of thousands."""
 
     block_hash: bytes
     sealed: bytes
@@ -85,39 +85,39 @@ class _Place:
 
 
 class PastState:
-    """The state after a block of the active chain, as far as it is kept track of."""
+    """A partial view of the ledger state after an earlier active block, reached by rewinding from the tip."""
 
     def __init__(self, chain: ChainReader, whole: frozenset[Bucket] = AUTHORITY) -> None:
-        """Begin with the state after the tip of a snapshot, which must stay open."""
+        """Start at the tip of `chain`, which must stay open. Only the buckets in `whole` are tracked in full."""
         self._chain = chain
         self._whole = whole
         self._root_only = frozenset(TREES.values()) - whole
         self.changed: dict[tuple[Bucket, bytes], bytes | None] = {}
-        """What is different here from the tip's state, of what is kept track of."""
+        """The tracked entries in which this state differs from the tip's."""
         self._at = _Place.of(chain, chain.tip_hash())
 
     @property
     def block(self) -> SealedHeader:
-        """The block after which this is the state."""
+        """The header of the last block applied in this state."""
         return SealedHeader.decode(self._at.sealed)
 
     @property
     def height(self) -> int:
-        """Its height."""
+        """The height of the last block applied in this state."""
         return self._at.height
 
     def step_back(self) -> None:
-        """Take back the block.
+        """Rewind the state by one block.
 
         Raises:
-            EvidenceUnavailable: there is no undo data for it.
-            StoreDamaged: it does not read back.
+            EvidenceUnavailable: the block has no undo data.
+            StoreDamaged: the undo data cannot be decoded.
         """
         undo = self._chain.reader.get(Table.UNDO, self._at.block_hash)
         if undo is None:
             raise EvidenceUnavailable(f"the undo data of block {self.height}")
         try:
-            # Our own bytes, in C: a hundred times faster than the strict reader, on a way of many blocks.
+            # The data is trusted, and msgpack's C decoder is a hundred times faster than the strict reader.
             for name, key, old, _ in msgpack.unpackb(undo):
                 if name in self._whole or (name in self._root_only and key == ROOT_KEY):
                     self.changed[Bucket(name), key] = old
@@ -126,12 +126,12 @@ class PastState:
         self._at = _Place.of(self._chain, self._at.previous)
 
     def jump(self, mark: Mark) -> None:
-        """Go to a state that was passed before, told from the same tip."""
+        """Move directly to a saved state, which must be relative to the same tip."""
         self._at, self.changed = _Place(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
-        """Return the value under `key`; ValueError for what this state does not keep track of."""
-        # A history grows only: what an earlier one needs stays as it was.
+        """Return the value under `key`. Raises ValueError for an entry that this state does not track."""
+        # The history tree is append-only, so the nodes that an earlier state needs are unchanged.
         if not (
             bucket in self._whole
             or bucket is Bucket.HISTORY

@@ -1,7 +1,6 @@
-"""Proof files in answer to questions: all of a batch's files but the record are made once for each tip.
+"""Serves proof files, reusing the parts that all records of a batch share until the tip changes.
 
-Owns the choice between a file that is put together from parts and one that is collected whole. What is in a file is
-the matter of `evidence` and `links`.
+`evidence` and `links` collect the contents.
 """
 
 from __future__ import annotations
@@ -17,15 +16,17 @@ from .unavailable import EvidenceUnavailable
 
 
 class ProofFiles:
-    """Makes proof files; safe to share between threads."""
+    """Builds proof files, with a cache of their shared parts. Thread-safe."""
 
     def __init__(self, links: LinkProver | None = None, batches: OpenBatches | None = None) -> None:
-        """Take links from one, and batches from the other; without them, from its own."""
+        """`links` and `batches` are caches to share. By default, new ones are created."""
         self._links = links or LinkProver()
         self._batches = batches or OpenBatches()
 
     def prove(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes:
-        """Return the proof file of the record at a place; ``linked``: under the newest link, if that covers it.
+        """Return the proof file of the record at `place`.
+
+        With `linked`, it is anchored at the newest checkpoint if that covers the record.
 
         Raises:
             EvidenceUnavailable: no record is there, or its block's body was pruned.
@@ -46,14 +47,14 @@ class ProofFiles:
         return evidence.encode()
 
     def at_hand(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes | None:
-        """Return the same if all but the record is made already; else None."""
+        """Return a record's proof file if it can be assembled from cached parts, otherwise None."""
         opened = self._batches.at_hand(chain, place.place)
         return None if opened is None else self._put_together(chain, opened, place.record, linked=linked)
 
     def _put_together(
         self, chain: ChainReader, opened: OpenBatch, index: int, *, linked: bool
     ) -> bytes | None:
-        """Return the proof file of a record that nobody names, if the rest of it is made."""
+        """Assemble a proof file from cached parts. Return None if they are missing or do not apply to the record."""
         around = None if index in opened.named else opened.around.get(linked)
         if around is None:
             return None
@@ -68,7 +69,7 @@ class ProofFiles:
         return around.before + pack(record.values()) + around.after + counts
 
     def _state(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
-        """Return the state after the tip or after the newest link's block; None when that is to be worked out."""
+        """Return the state after `block_hash` if that is the tip or the cached newest checkpoint, otherwise None."""
         if block_hash == chain.tip_hash():
             return chain.reader
         return self._links.state_at_hand(chain, block_hash)

@@ -1,7 +1,7 @@
-"""How registrations, batches and stages stand on this node's own chain.
+"""Determines whether registrations, batches and stages on this node's chain are withdrawn or disputed.
 
-Owns the reading of what was withdrawn and who is disputed. The chain's blocks were checked when they came, so there is no
-evidence to verify. What it comes to is the judgement of `consensus.audit.outcome`, as in an audit.
+The node has validated its blocks, so it reads the facts directly instead of verifying evidence.
+`consensus.audit.outcome` then draws the same conclusion as in an audit.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from .mentions import Mentions
 from .names import names_of
 
 REGISTRATIONS_MAX: Final = 16
-"""Of one image that are heard, the oldest first, as in an audit."""
+"""Most registrations of one image that are evaluated, oldest first, as in an audit."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Batch:
-    """What the records of a batch have in common."""
+    """The revocation facts that all records of a batch share, and its withdrawals by record."""
 
     id: bytes
     said: RevocationFacts
@@ -38,10 +38,10 @@ class _Batch:
 
 
 class Standings:
-    """Reads one snapshot; what registrations have in common is read once."""
+    """Reads revocation status from one snapshot of the chain, caching what the records of a batch share."""
 
     def __init__(self, chain: ChainReader, state: StateView) -> None:
-        """Read through `chain`, whose reader must stay open; `state` is that after its tip."""
+        """The reader of `chain` must stay open. `state` is the state at its tip."""
         self._chain = chain
         self._state = state
         self._mentions = Mentions(chain)
@@ -49,7 +49,7 @@ class Standings:
         self._behind: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
 
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
-        """Judge an image by all registrations of its pixels; None when this node dropped the oldest, which decides."""
+        """Evaluate all registrations of a pixel hash. Return None if there are none or the oldest was pruned."""
         places = self._chain.claims_of_pixels(pixel_hash, limit=REGISTRATIONS_MAX)
         names = names_of(self._chain, self._state) if len(places) > 1 else {}
         found = []
@@ -63,7 +63,10 @@ class Standings:
         return outcome_of(found) if found else None
 
     def in_list(self, place: RecordPlace, pixel_hash: bytes) -> Result:
-        """Return the result that a list of a batch shows: the image's, unless this registration is itself withdrawn."""
+        """Return the result to show for a record in a batch listing.
+
+        This is the overall result for the image, unless this particular registration is revoked.
+        """
         own = result_of(self.of_record(place) or ())
         if own is not Result.VERIFIED or len(self._chain.claims_of_pixels(pixel_hash, limit=2)) == 1:
             return own
@@ -71,7 +74,7 @@ class Standings:
         return own if outcome is None else outcome.result
 
     def of_record(self, place: RecordPlace) -> tuple[Reason, ...] | None:
-        """Return what speaks against one registration; None when its batch was pruned."""
+        """Return the reasons why a registration is revoked (empty if it is valid), or None if its batch was pruned."""
         if place.place not in self._batches:
             self._batches[place.place] = self._read_batch(place.place)
         batch = self._batches[place.place]
@@ -81,9 +84,9 @@ class Standings:
         return reasons_of(replace(batch.said, record_retractions=mine))
 
     def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
-        """Return what speaks against a batch or stage on the chain; nothing does against other statements.
+        """Return the reasons why a batch or stage is revoked. Other kinds of statement have none.
 
-        `at_hand`: that batch, if it was read before; its payload is not needed.
+        `at_hand` is the statement, if the caller has already read it. A batch's payload is not needed.
         """
         entry = self._state.stage(statement)
         if entry is None:
@@ -130,7 +133,7 @@ class Standings:
         )
 
     def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
-        """Return the named stages, what they were made from, and measurements of a model."""
+        """Return facts about the `named` stages, their transitive inputs and the measurements of `model`."""
         if (named, model) not in self._behind:
             found = self._inputs(named)
             entry = self._state.stage(model)
@@ -160,7 +163,7 @@ class Standings:
                 yield from (item for _, item in self._mentions.retractions(stage))
 
     def _statement(self, statement: bytes) -> Statement | None:
-        """Return a statement that others name; None when its payload was pruned."""
+        """Return a statement that is known to be on the chain, or None if its payload was pruned."""
         place = self._chain.place_of(statement)
         if place is None:
             raise RowDamaged(f"place of statement {statement.hex()}, which others on the chain name")

@@ -1,10 +1,10 @@
-"""What a node says when it knows something and does not keep what proves it."""
+"""Defines the error for a proof that needs data which this node does not store."""
 
 from __future__ import annotations
 
 
 class EvidenceUnavailable(Exception):
-    """The chain knows the record, but this node does not keep what proves it."""
+    """This node lacks data that a proof needs, usually because it was pruned."""
 
     code = "evidence-unavailable"
 
@@ -13,5 +13,5 @@ class EvidenceUnavailable(Exception):
         self.what = what
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
+        """Return `code: message` on one line."""
         return f"{self.code}: expected {self.what} in this node's store, got nothing; ask a node that keeps all bodies"

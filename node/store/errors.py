@@ -1,4 +1,4 @@
-"""What can go wrong with a store: each failure one type, one code and one line that says what to do."""
+"""Defines the store's exceptions. Each has a stable code and a one-line message that says what to do."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ from typing import ClassVar
 
 
 class StoreError(Exception):
-    """The store could not do what was asked; nothing of the transaction was kept."""
+    """A store operation failed, and none of the transaction's changes were kept."""
 
     code: ClassVar[str] = "store-error"
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
+        """Return `code: message` on one line."""
         return f"{self.code}: {self}"
 
 
 class StoreMisuse(StoreError):
-    """The caller broke the port's contract: a bad key, an unknown bucket, a nested transaction."""
+    """The caller used the store incorrectly, for example with a bad key, an unknown bucket or a nested transaction."""
 
     code = "store-misuse"
 
 
 class StoreClosed(StoreMisuse):
-    """The store, or the transaction that a reader belongs to, has ended."""
+    """A store was used after it was closed, or a reader after its transaction ended."""
 
     code = "store-closed"
 
@@ -35,13 +35,13 @@ class StoreBusy(StoreError):
 
 
 class StoreFull(StoreError):
-    """The disk or the largest allowed map has no room. What was committed stays readable."""
+    """The disk is full, or the store has reached its maximum size. Committed data stays readable."""
 
     code = "store-full"
 
 
 class StoreCorrupt(StoreError):
-    """The file on disk is not a whole, sound store."""
+    """The data file is truncated, corrupt or not an LMDB file."""
 
     code = "store-corrupt"
 
@@ -52,7 +52,7 @@ class StoreCorrupt(StoreError):
 
 
 class StoreLocked(StoreError):
-    """Another process, or this one already, has the store open."""
+    """The store is already open, in this process or another."""
 
     code = "store-locked"
 
@@ -61,7 +61,7 @@ class StoreLocked(StoreError):
 
 
 class StoreSchema(StoreError):
-    """The store was written by a facechain with another layout."""
+    """The store has a schema version that this release cannot use."""
 
     code = "store-schema"
 

@@ -1,7 +1,7 @@
-"""Who may enter a store now: many readers, one writer, nobody while the map is being replaced.
+"""Coordinates the threads that use a store: many readers, one writer, and no readers while LMDB's map is resized.
 
-Owns the waiting and the refusals that both stores share, and touches no data. Threads are told apart by
-their identity, so that a thread which would wait for itself is refused instead.
+Both store implementations use it. It tracks threads by id, so that a call which would deadlock on its own
+thread raises an error instead.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from typing import Final
 from .errors import StoreBusy, StoreClosed, StoreMisuse
 
 DRAIN_SECONDS_MAX: Final = 30.0
-"""How long growing or closing waits for open reads; a read held longer than this is a fault of its holder."""
+"""How long resizing or closing the store waits for open reads. Keeping a read open for longer is a bug."""
 
 
 class Gate:
-    """Admission to one open store."""
+    """The locks that admit readers and the single writer to an open store."""
 
     def __init__(self, *, drain_seconds: float = DRAIN_SECONDS_MAX) -> None:
         self._condition = Condition()
@@ -31,7 +31,7 @@ class Gate:
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """Hold a place among the readers. A thread that has one already is never made to wait for itself."""
+        """Register the current thread as a reader. Nested reads never block."""
         me = get_ident()
         with self._condition:
             while self._draining and me not in self._readers:
@@ -49,7 +49,7 @@ class Gate:
 
     @contextmanager
     def writing(self) -> Iterator[None]:
-        """Hold the only writer's place, waiting for the one before."""
+        """Become the only writer, waiting for the current one to finish."""
         me = get_ident()
         with self._condition:
             if self._writer == me:
@@ -68,7 +68,7 @@ class Gate:
 
     @contextmanager
     def alone(self) -> Iterator[None]:
-        """Wait until no read is open and keep new ones out; StoreBusy when that takes too long."""
+        """Wait for open reads to end, and block new ones inside the `with` block. Raises StoreBusy on timeout."""
         with self._condition:
             self._draining = True
             try:
@@ -79,7 +79,7 @@ class Gate:
                 self._condition.notify_all()
 
     def close(self) -> bool:
-        """Wait for everybody to leave and let nobody in again. False when it was closed before."""
+        """Wait for all readers and the writer, then refuse new ones. Return False if already closed."""
         me = get_ident()
         with self._condition:
             if self._closed:

@@ -1,4 +1,4 @@
-"""LMDB's failures in the store's own words. Owns the translation, and decides nothing else."""
+"""Translates LMDB's exceptions into the store's own, with advice for the operator."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .errors import StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file import DATA_NAME
 
 ROOM_BYTES_MIN: Final = 16 << 20
-"""Free space below which a short write, which LMDB reports as a plain I/O error, is put down to a full disk."""
+"""With less free space than this, an I/O error is reported as a full disk: LMDB reports short writes as EIO."""
 
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 _DAMAGE: Final = (

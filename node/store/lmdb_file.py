@@ -1,8 +1,8 @@
-"""What an LMDB data file says about itself, read without LMDB: is it whole?
+"""Checks that an LMDB data file is complete before LMDB opens it.
 
-LMDB maps the file, so a file that lost its tail does not fail with an error: it kills the process with
-SIGBUS. Hence the file's length is compared with its newest meta page before LMDB sees it. Owns that check
-and the walk over all pages; repairs nothing. Layout: `struct MDB_meta` of LMDB 0.9 and 1.0, 64 bit, native order.
+LMDB maps the file into memory, so a truncated file kills the process with SIGBUS instead of raising an error.
+The file's length is therefore compared with its newest meta page first. The layout is `struct MDB_meta` of
+LMDB 0.9 and 1.0, 64 bit, in native byte order.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ DATA_NAME: Final = "data.mdb"
 
 _MAGIC: Final = 0xBEEFC0DE
 _PAGE_HEADER_BYTES: Final = (16, 24)
-"""Of LMDB 0.9 and of 1.0; the rest of a meta page is the same."""
+"""Size of a page header in LMDB 0.9 and in 1.0. The rest of a meta page is the same in both."""
 _META: Final = struct.Struct("=IIQQ48s48sQQ")
-"""magic, version, address, map size, two MDB_db records, last page, transaction id."""
+"""Fields of a meta page: magic, version, address, map size, two MDB_db records, last page, transaction id."""
 _HEAD_BYTES: Final = max(_PAGE_HEADER_BYTES) + _META.size
 _PAGE_SIZE: Final = struct.Struct("=I")
-"""First field of the first MDB_db record: the page size is kept in `md_pad` of the free list's."""
+"""LMDB keeps the page size in `md_pad`, the first field of the free list's MDB_db record."""
 _PAGE_BYTES: Final = frozenset(1 << power for power in range(8, 17))
 
 
@@ -35,13 +35,13 @@ class _Meta:
 
 
 def check_file(folder: Path) -> None:
-    """Raise StoreCorrupt when `folder` holds a data file that LMDB must not be given. No file is fine."""
+    """Raise StoreCorrupt if the data file in `folder` is truncated or not an LMDB file. A missing file passes."""
     path = folder / DATA_NAME
     try:
         size = path.stat().st_size
     except FileNotFoundError:
         return
-    if size == 0:  # created, and nothing written yet: LMDB begins it again
+    if size == 0:  # created but never written, so LMDB will initialise it
         return
     with path.open("rb") as file:
         first = _meta(path, file.read(_HEAD_BYTES))

@@ -1,8 +1,8 @@
-"""The store on disk: one LMDB environment, one named database per bucket.
+"""Implements the store on disk, as one LMDB environment with a named database for each bucket.
 
-Owns the environment, its growth and its lock. Every commit is synced (no nosync, no metasync off, no
-writemap): what `transact` returned from survives SIGKILL and power loss, and a cut at any instruction leaves
-the last commit. An environment may not be used across a fork.
+Every commit is fully synced (LMDB's `sync` and `metasync` are on, `writemap` is off). Once `transact`
+returns, its changes survive SIGKILL and power loss, and a crash at any point leaves the last commit intact.
+The memory map grows as needed. An open store must not be used across a fork.
 """
 
 from __future__ import annotations
@@ -28,26 +28,26 @@ from .schema import BUCKETS, OLDEST_SCHEMA, RETIRED, SCHEMA_KEY, SCHEMA_VERSION,
 T = TypeVar("T")
 
 MAP_BYTES_INITIAL: Final = 64 << 20
-"""Map of a new store. The file itself grows only as far as it is written."""
+"""Size of a new store's memory map. The file itself grows only as data is written."""
 MAP_STEP_BYTES_MAX: Final = 16 << 30
-"""The map doubles until a step would be larger than this, and grows by this much from there on."""
+"""Largest single increase of the memory map. Below this size, the map doubles each time."""
 MAP_BYTES_MAX: Final = 1 << 40
-"""Largest map; beyond it a transaction fails with StoreFull."""
+"""Largest size of the memory map. A transaction that needs more fails with StoreFull."""
 OPEN_ROOM_BYTES: Final = 1 << 20
-"""Room that the map of an opened store has beyond its file, so that opening itself never meets a full map."""
+"""Spare map space beyond the file's size, so that opening a store never fails on a full map."""
 READERS_MAX: Final = 512
-"""Reads open at once, over all threads."""
+"""Most reads that can be open at once, over all threads."""
 DATABASES_MAX: Final = 64
-"""Named databases that the environment has room for."""
+"""Most named databases in the LMDB environment."""
 NEW_FORMAT: Final = 0
-"""Major version of LMDB whose format a new file has. One that exists is opened in its own."""
+"""Major LMDB version whose file format new stores use. An existing file keeps its format."""
 _PAGE_BYTES: Final = 64 << 10
 """Map sizes are multiples of this, the largest page size of the platforms that LMDB runs on."""
 _SCHEMA_BYTES: Final = 4
 
 
 class LmdbStore:
-    """A `port.Store` on disk, made by `open`."""
+    """The LMDB implementation of `port.Store`. Create it with `open`."""
 
     def __init__(
         self,
@@ -65,9 +65,9 @@ class LmdbStore:
 
     @classmethod
     def open(cls, folder: Path, *, map_bytes: int = MAP_BYTES_INITIAL) -> LmdbStore:
-        """Open the store in `folder`, which is created when missing; one of an older schema is migrated.
+        """Open the store in `folder`, creating it if it is missing and migrating it if its schema is older.
 
-        Raises StoreLocked, StoreCorrupt, StoreSchema (a newer layout), StoreFull or StoreError.
+        Raises StoreLocked, StoreCorrupt, StoreSchema (a newer schema), StoreFull or StoreError.
         """
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -90,7 +90,7 @@ class LmdbStore:
 
     @property
     def map_bytes(self) -> int:
-        """Size of the map: how far the file may grow before the map has to."""
+        """Current size of LMDB's memory map, which limits the file's size until the map is enlarged."""
         return self._environment.info()["map_size"]
 
     @contextmanager
@@ -141,12 +141,12 @@ class LmdbStore:
             found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")
             is_current = found == SCHEMA_VERSION and not any(map(reader.count, RETIRED))
         if not is_current:
-            from .migrations import bring_up_to_date  # noqa: PLC0415 - it works through the port, on any store
+            from .migrations import bring_up_to_date  # noqa: PLC0415 - only older stores need it
 
             bring_up_to_date(self)
 
     def _attempt(self, change: Callable[[Writer], T], writer: LmdbWriter) -> T:
-        """Run `change` once. A full map counts even where `change` caught or replaced the error."""
+        """Run `change` once. Raise MapIsFull if the map filled up, even if `change` caught or replaced that error."""
         try:
             result = change(writer)
         except Exception as error:
@@ -160,14 +160,14 @@ class LmdbStore:
         return result
 
     def _grow(self, written_bytes: int) -> None:
-        """Replace the map by a larger one, with no transaction alive in this process."""
+        """Enlarge the memory map, after waiting for this process's open reads to end."""
         now = self.map_bytes
         if now >= MAP_BYTES_MAX:
             raise StoreFull(f"{self._folder}: expected at most {MAP_BYTES_MAX} bytes of store; prune it")
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
         with self._gate.alone():
             try:
-                self._environment.reader_check()  # a tool that was killed would keep freed pages from use
+                self._environment.reader_check()  # stale readers of killed tools would block the reuse of pages
                 self._environment.set_mapsize(min(_round_up(now + step), MAP_BYTES_MAX))
             except lmdb.Error as error:
                 raise store_error(error, self._folder) from error
@@ -187,7 +187,7 @@ def _environment(folder: Path, map_bytes: int) -> lmdb.Environment:
 
 
 def _databases(folder: Path, environment: lmdb.Environment) -> dict[str, lmdb._Database]:
-    """Open every bucket, creating those that are missing, after the schema was found to be ours or older."""
+    """Check that the schema version is supported, then open every bucket, creating the missing ones."""
     is_new = environment.stat()["entries"] == 0
     with environment.begin(write=True) as transaction:
         meta = environment.open_db(Table.META.encode(), txn=transaction)

@@ -1,8 +1,4 @@
-"""Reading and writing inside one LMDB transaction.
-
-Owns the port's reader and writer over py-lmdb, and how a scan is stepped. Begins and ends no transaction:
-that is the store's.
-"""
+"""Implements the store's `Reader` and `Writer` on an LMDB transaction, which `lmdb_store` begins and ends."""
 
 from __future__ import annotations
 
@@ -17,17 +13,17 @@ from .lmdb_errors import store_error
 from .schema import check_bounds, check_bucket, check_key, check_value
 
 SCAN_ROWS: Final = (16, 512)
-"""Rows copied per step of a scan: of the first step, and at most."""
+"""Rows that a scan copies at a time: in its first step, and at most."""
 SCAN_BYTES_MAX: Final = 1 << 20
-"""A step of a scan ends when it holds this much."""
+"""Most bytes that a scan copies in one step before it yields them."""
 
 
 class MapIsFull(StoreFull):
-    """The transaction needs a larger map; raised through the caller's function, which is then run again."""
+    """LMDB's memory map is full. `LmdbStore.transact` catches this, enlarges the map and retries."""
 
 
 class LmdbReader:
-    """All buckets as seen by one LMDB transaction."""
+    """Reads all buckets through one LMDB transaction."""
 
     def __init__(
         self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database], folder: Path
@@ -72,16 +68,16 @@ class LmdbReader:
             raise store_error(error, self._folder) from error
 
     def end(self) -> None:
-        """Refuse any further use.
+        """Invalidate this reader and drop its reference to the transaction.
 
-        The transaction is let go of: lmdb frees the place of a reader with that object only, and an error whose
-        traceback names this reader may be kept for long.
+        py-lmdb frees a reader slot only with the transaction object, and a traceback could keep this reader
+        alive for a long time.
         """
         self._ended = True
         del self._transaction
 
     def _first(self, database: lmdb._Database, start: bytes, stop: bytes | None) -> list[tuple[bytes, bytes]]:
-        """Return the first row of a scan alone: one page looks up a hundred hashes in every run."""
+        """Return only the first row of a scan. This fast path matters because hash look-ups do it for every run."""
         try:
             with self._transaction.cursor(database) as cursor:
                 row = cursor.item() if cursor.set_range(start) else None
@@ -92,7 +88,7 @@ class LmdbReader:
     def _rows(
         self, bucket: str, start: bytes, stop: bytes | None, *, reverse: bool, limit: int | None
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Yield copied rows step by step, so that no cursor stays open between two of the caller's steps."""
+        """Yield a scan's rows in copied batches, so that no cursor stays open while the caller runs."""
         size, largest = SCAN_ROWS
         after: bytes | None = None
         while limit is None or limit > 0:
@@ -139,7 +135,7 @@ class LmdbReader:
 
 
 class LmdbWriter(LmdbReader):
-    """The one write transaction."""
+    """Reads and writes all buckets through LMDB's single write transaction."""
 
     def __init__(
         self, transaction: lmdb.Transaction[bytes], databases: dict[str, lmdb._Database], folder: Path

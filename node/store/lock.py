@@ -1,7 +1,6 @@
-"""One instance per store: a lock file held with flock, with the holder's process id as its text.
+"""Ensures that only one process opens a store, with `flock` on a file that contains the holder's process id.
 
-Owns the file and nothing else. The lock ends with the process however that ends, and is not kept alive by
-children that it forked.
+The lock is released however the process ends, and forked children do not keep it alive.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _HELD_ELSEWHERE: Final = frozenset({errno.EWOULDBLOCK, errno.EACCES})
 
 
 class InstanceLock:
-    """The right to use a folder; taken by `acquire`, given back by `release` or the end of the process."""
+    """An exclusive lock on a store's folder, held from `acquire` until `release` or the end of the process."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -54,7 +53,7 @@ class InstanceLock:
         return cls(descriptor)
 
     def release(self) -> None:
-        """Give the lock back; doing so again does nothing."""
+        """Release the lock. Calling this again does nothing."""
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
             _held.discard(self)

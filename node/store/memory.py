@@ -1,8 +1,8 @@
-"""A store in memory that honours the whole contract of `port`, for tests and simulations.
+"""Implements the store in memory, for tests and simulations.
 
-Owns sorted tables and their versions. Keeps nothing when the process ends: "durable" means visible to every
-later read. A table is copied only when it changes under an open read. `on_operation` is called before
-each operation, so that a test can make the n-th one fail as a crash would.
+It meets the whole contract of `port`, except that nothing survives the process. A table is copied only if it
+changes while a read is open. `on_operation` is called before each operation, so that a test can make the n-th
+one fail as a crash would.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from .schema import BUCKETS, check_bounds, check_bucket, check_key, check_value
 T = TypeVar("T")
 
 _INSORT_KEYS_MAX: Final = 16
-"""New keys up to which inserting one by one beats sorting the whole list again."""
+"""Up to this many new keys, inserting each one is faster than sorting the whole list again."""
 
 
 class Operation(StrEnum):
-    """What a fault hook is told: each operation before it happens, and a commit also after it."""
+    """The store operations at which a test can inject a failure. All but `COMMITTED` are reported beforehand."""
 
     READ = "read"
     TRANSACT = "transact"
@@ -42,11 +42,11 @@ class Operation(StrEnum):
 
 
 FaultHook = Callable[[Operation], None]
-"""Called at each operation; what it raises ends the transaction, uncommitted unless at `COMMITTED`."""
+"""A test hook called at each operation. If it raises, the transaction is aborted, except at `COMMITTED`."""
 
 
 class _Table:
-    """Rows of one bucket, with their keys in order; shared by the store and `readers` open reads."""
+    """The rows and sorted keys of one bucket. `readers` counts the open reads that share this version."""
 
     __slots__ = ("keys", "readers", "rows")
 
@@ -62,7 +62,7 @@ class _Table:
         return map(self.keys.__getitem__, reversed(indexes) if reverse else indexes)
 
     def changed(self, changes: Mapping[bytes, bytes | None]) -> _Table:
-        """Return the table after `changes`: this one, unless a read still needs it as it is."""
+        """Apply `changes` and return the table. If a read is using this table, a copy is changed instead."""
         table = _Table(self.rows.copy(), self.keys.copy()) if self.readers else self
         gone = {key for key, value in changes.items() if value is None and key in table.rows}
         for key in gone:
@@ -82,7 +82,7 @@ class _Table:
 
 
 class _MemoryReader:
-    """One version of all tables."""
+    """Reads one snapshot of all tables."""
 
     def __init__(self, tables: dict[str, _Table], hook: FaultHook) -> None:
         self._tables = tables
@@ -112,7 +112,7 @@ class _MemoryReader:
         return len(self._table(Operation.COUNT, bucket).rows)
 
     def end(self) -> None:
-        """Refuse any further use."""
+        """Invalidate this reader, so that further use raises StoreClosed."""
         self._ended = True
 
     def _rows(self, bucket: str, keys: Iterator[bytes], limit: int | None) -> Iterator[tuple[bytes, bytes]]:
@@ -143,7 +143,7 @@ class _MemoryReader:
 
 
 class _MemoryWriter(_MemoryReader):
-    """Changes on top of the newest version, which nobody else can change meanwhile."""
+    """Buffers a transaction's changes on top of the current tables."""
 
     def __init__(self, tables: dict[str, _Table], hook: FaultHook) -> None:
         super().__init__(tables, hook)
@@ -197,11 +197,11 @@ class _MemoryWriter(_MemoryReader):
 
 
 def _no_fault(operation: Operation) -> None:
-    """Let `operation` happen."""
+    """Do nothing: the default hook, which injects no failure."""
 
 
 class MemoryStore:
-    """A `port.Store` whose content ends with the object; close() keeps it for `reopen`."""
+    """An in-memory `port.Store`. Its contents remain available to `reopen` after `close`."""
 
     def __init__(self, *, on_operation: FaultHook = _no_fault) -> None:
         self._tables = {bucket: _Table({}, []) for bucket in BUCKETS}

@@ -1,16 +1,16 @@
-"""Keys of `Table.META` under which the chain state keeps what is not a row of its own table."""
+"""Defines the keys under which the chain state stores single values in `Table.META`."""
 
 from typing import Final
 
 NETWORK_KEY: Final = b"network"
-"""Network id."""
+"""Key of the network id."""
 GENESIS_KEY: Final = b"genesis"
-"""The encoded genesis."""
+"""Key of the encoded genesis."""
 CHECKPOINT_KEY: Final = b"checkpoint"
-"""Height u64 of the highest checkpoint that was ever in force here: it outlives a reorganisation above it."""
+"""Key of the height (u64) of the highest checkpoint ever in force, kept even if its votes are reorganised away."""
 PRUNED_KEY: Final = b"pruned"
-"""Height u64 below which bodies were dropped."""
+"""Key of the height (u64) below which bodies were pruned."""
 BASE_KEY: Final = b"base"
-"""Height u64 of the snapshot that the store began with: there is no undo data at or below it."""
+"""Key of the height (u64) of the snapshot that the store was imported from. Undo data starts above it."""
 WORK_PREFIX: Final = b"work-"
-"""With a height u64 after it: hash and chainwork u256 of the block that was active there, see `chain/past_headers`."""
+"""Key prefix, followed by a height (u64), of a block's hash and chainwork (u256). See `chain/past_headers`."""

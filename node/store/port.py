@@ -1,16 +1,15 @@
-"""The store's port: a small, ordered, transactional key-value interface on which the whole node sits.
+"""Defines the store's interface: an ordered, transactional key-value database.
 
-Owns the contract and does no I/O. Keys are 1 to 511 bytes, sorted as bytes; values are any bytes; buckets
-are the names in `schema.BUCKETS`. What every store promises:
+Keys are 1 to 511 bytes and sort bytewise, values are any bytes, and buckets are the names in
+`schema.BUCKETS`. Every implementation guarantees the following:
 
-- A read sees one moment: commits made after it began are invisible to it.
-- `transact` gives its function the only writer there is. When it returns, all changes of the function
-  are durable; when the function raises, none of them is kept.
-- The function may be run again from its start (a store that must grow its map does so), hence it must have
-  no effect but those through its writer.
-- A thread that holds a read open may not call `transact`, and transactions do not nest: either would wait
-  for itself, so both are refused with `StoreMisuse`. Reads are therefore kept short and never held across
-  an `await`.
+- A read sees a snapshot: later commits are invisible to it.
+- `transact` runs its function as the only writer. When it returns, all changes are durable. If the function
+  raises, none is kept.
+- The function may be run again from the start, for example after LMDB's map has grown, so it must have no
+  side effects except through its writer.
+- A thread with an open read may not call `transact`, and transactions do not nest. Either would deadlock, so
+  both raise `StoreMisuse`. Keep reads short, and never hold one across an `await`.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ T = TypeVar("T")
 
 
 class Reader(Protocol):
-    """All buckets at one moment. It is a `consensus.base.kv.StateReader`. Returned bytes are copies."""
+    """A read-only snapshot of all buckets, usable as a `consensus.base.kv.StateReader`. Returned bytes are copies."""
 
     def get(self, bucket: str, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""
@@ -53,42 +52,38 @@ class Reader(Protocol):
 
 
 class Writer(Reader, Protocol):
-    """The one writer; its reads see its own changes."""
+    """The store's single write transaction. Its reads see its own changes."""
 
     def put(self, bucket: str, key: bytes, value: bytes, /) -> None:
-        """Keep `value` under `key`, in place of what was there."""
+        """Store `value` under `key`, replacing any existing value."""
         ...
 
     def put_many(self, bucket: str, rows: Iterable[tuple[bytes, bytes]], /) -> None:
-        """Keep every (key, value) of `rows`; ascending keys are the fastest."""
+        """Store every (key, value) of `rows`. This is fastest if the keys ascend."""
         ...
 
     def delete(self, bucket: str, key: bytes, /) -> None:
-        """Forget `key`; nothing happens when it is not there."""
+        """Delete `key` if it exists."""
         ...
 
 
 class Store(Protocol):
-    """A place where bytes stay. Opened by the class method of the implementation, closed by `with`."""
+    """A transactional key-value store. Open it with the implementation's `open`, and close it by using `with`."""
 
     def read(self) -> AbstractContextManager[Reader]:
-        """Return a context in which the store stands still."""
+        """Return a context manager that yields a consistent snapshot of the store."""
         ...
 
     def transact(self, change: Callable[[Writer], T], /) -> T:
-        """Run `change` on the writer, commit durably, and return what it returned."""
+        """Run `change` in a write transaction, commit durably, and return its result."""
         ...
 
     def close(self) -> None:
-        """Wait for open transactions to end and let go of the store; closing again does nothing."""
+        """Wait for open transactions to end, then close the store. Closing again does nothing."""
         ...
 
-    def __enter__(self) -> Self:
-        """Return the store."""
-        ...
+    def __enter__(self) -> Self: ...
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
-    ) -> None:
-        """Close the store."""
-        ...
+    ) -> None: ...

@@ -1,7 +1,7 @@
-"""The layout of the store: bucket names, composite keys, limits and the version of all that.
+"""Defines the store's layout: bucket names, key formats, size limits and the schema version.
 
-Owns names and sizes only. Heights, sizes and indexes inside keys are big-endian, so that the order of the
-bytes is the order of the numbers; hashes and ids are 32 bytes.
+Heights, sizes and indexes in keys are big-endian, so that keys sort in numeric order. Hashes and ids are 32
+bytes.
 """
 
 from __future__ import annotations
@@ -13,20 +13,20 @@ from ...consensus.base.kv import Bucket
 from .errors import StoreMisuse
 
 SCHEMA_VERSION: Final = 2
-"""Raised with every change to the meaning of a bucket, key or value.
+"""Version of the store's layout. Increase it whenever the meaning of a bucket, key or value changes.
 
-An older store is migrated when it is opened (`node/migrations`), a newer one is refused.
+An older store is migrated when it is opened (see `migrations`), and a newer one is refused.
 """
 
 OLDEST_SCHEMA: Final = 1
-"""The oldest version that is migrated."""
+"""The oldest schema version that can be migrated."""
 
 SCHEMA_KEY: Final = b"schema"
 """Key in `Table.META` whose value is the schema version as u32."""
 PROBE_KEY: Final = b"probe"
-"""In META: what a node writes and removes again to find out whether a store that failed works again."""
+"""Key in `Table.META` of the test row that a node writes to check whether a failed store has recovered."""
 LEFT_TIP_KEY: Final = b"left-tip"
-"""In META: hash of the tip that a deep reorganisation left, until the mempool holds what it took off."""
+"""Key in `Table.META` of the tip before a deep reorganisation, kept until the mempool has recovered its statements."""
 
 KEY_BYTES_MAX: Final = 511
 """Longest key: LMDB's compiled-in limit."""
@@ -36,85 +36,90 @@ VALUE_BYTES_MAX: Final = 1 << 30
 
 
 class Table(StrEnum):
-    """Named buckets of the node: first those of the chain state (`consensus.base.kv.Bucket`), then its own.
+    """The store's buckets: those of the ledger state (`consensus.base.kv.Bucket`), then the node's own.
 
-    Below each stands what its keys and values are.
+    Each member's docstring gives its layout as `key -> value`, where `‖` means concatenation.
     """
 
     ROLES = Bucket.ROLES.value
-    """key of an entry of the state (docs/protocol.md, "State") -> the entry"""
+    """Roles in the ledger state: entry key (docs/protocol.md, "State") -> encoded entry."""
     ROLES_TREE = Bucket.ROLES_TREE.value
-    """depth u16 ‖ the bits of the path so far -> node of the sparse tree over `ROLES`"""
+    """Sparse Merkle tree over `ROLES`: depth u16 ‖ path bits -> tree node."""
     SEQUENCES = Bucket.SEQUENCES.value
-    """as `ROLES`"""
+    """Authors' sequence numbers in the ledger state: entry key -> encoded entry."""
     SEQUENCES_TREE = Bucket.SEQUENCES_TREE.value
-    """as `ROLES_TREE`"""
+    """Sparse Merkle tree over `SEQUENCES`, laid out like `ROLES_TREE`."""
     STAGES = Bucket.STAGES.value
-    """as `ROLES`"""
+    """Stages and batches in the ledger state: entry key -> encoded entry."""
     STAGES_TREE = Bucket.STAGES_TREE.value
-    """as `ROLES_TREE`"""
+    """Sparse Merkle tree over `STAGES`, laid out like `ROLES_TREE`."""
     PARAMETERS = Bucket.PARAMETERS.value
-    """as `ROLES`"""
+    """Network-wide values in the ledger state, such as checkpoints: entry key -> encoded entry."""
     PARAMETERS_TREE = Bucket.PARAMETERS_TREE.value
-    """as `ROLES_TREE`"""
+    """Sparse Merkle tree over `PARAMETERS`, laid out like `ROLES_TREE`."""
     HISTORY = Bucket.HISTORY.value
-    """level u8 ‖ index u64 -> node of the mountain range over header hashes"""
+    """Merkle mountain range over the header hashes: level u8 ‖ index u64 -> tree node."""
     META_STATE = Bucket.META_STATE.value
-    """`size` -> number of leaves of that mountain range"""
+    """Has one key, `size`: the number of leaves in `HISTORY`."""
     RECORD_INDEX = Bucket.RECORD_INDEX.value
-    """position u32 -> run of records with its Merkle root ‖ root over the runs up to it; `size` -> their number"""
+    """The state's commitment to the record index.
+
+    Position u32 -> run with its Merkle root ‖ root over the runs up to it. The key `size` -> number of runs.
+    """
     META = "meta"
-    """name -> value: schema version, network id, genesis, tip and the rest of `node/store/meta_keys.py`"""
+    """Single values by name: schema version, network id, genesis, tip and the others in `meta_keys`."""
     HEADERS = "headers"
-    """block hash -> sealed header ‖ flags u8: 1 refused, 2 its body is here or was dropped by pruning"""
+    """Block hash -> signed header ‖ flags u8 (1: block invalid, 2: body stored or pruned)."""
     BODIES = "bodies"
-    """block hash -> encoded body; prunable"""
+    """Block hash -> encoded body. Pruning deletes these rows."""
     PRUNED = "pruned"
-    """block hash -> statements of a body that was dropped, those of batches without payload"""
+    """Block hash -> the statements of a pruned body, without the payloads of batches."""
     UNDO = "undo"
-    """block hash -> encoded delta"""
+    """Block hash -> the block's encoded state changes, used to disconnect it."""
     ACTIVE = "active"
     """height u64 -> block hash of the active chain"""
     STATEMENTS = "statements"
     """statement id -> height u64 ‖ statement index u32 on the active chain"""
     BATCHES = "batches"
-    """author ‖ records root ‖ height u64 ‖ statement index u32 -> statement id"""
+    """Finds a batch by its contents: author ‖ records root ‖ height u64 ‖ statement index u32 -> statement id."""
     PIXELS = "pixels"
-    """schema 1: pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32 -> empty; no rows since"""
+    """Unused since schema 2. Its keys were pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
     FILES = "files"
-    """schema 1: file hash ‖ height u64 ‖ statement index u32 ‖ record index u32 -> empty; no rows since"""
+    """Unused since schema 2. Its keys were file hash ‖ height u64 ‖ statement index u32 ‖ record index u32."""
     RUNS = "runs"
-    """directory of the runs, see `node/store/record_runs/directory.py`"""
+    """The list of the record index's sorted runs; see `node/store/record_runs/directory.py`."""
     PIXEL_RUNS = "pixel-runs"
-    """first height u64 of a run ‖ last row of a chunk -> the chunk's rows, in order, each of 48 bytes:
-    pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32"""
+    """The record index by pixel hash: run's first height u64 ‖ chunk's last row -> chunk of sorted rows.
+
+    Each row has 48 bytes: pixel hash ‖ height u64 ‖ statement index u32 ‖ record index u32.
+    """
     FILE_RUNS = "file-runs"
-    """the same with the file hash"""
+    """The record index by file hash, laid out like `PIXEL_RUNS`."""
     LOOKS = "looks"
-    """height u64 ‖ statement index u32 -> perceptual column"""
+    """Height u64 ‖ statement index u32 of a batch -> the concatenated perceptual hashes of its images."""
     REFERENCES = "references"
-    """named statement id ‖ height u64 ‖ statement index u32 -> kind u8 of the statement that names it"""
+    """Referenced statement id ‖ height u64 ‖ index u32 of the referring statement -> that statement's kind u8."""
     MEMPOOL = "mempool"
-    """statement leaf -> statement that was acknowledged and is not in a block yet"""
+    """Leaf hash -> an acknowledged statement that is unconfirmed or was confirmed only recently."""
     PEERS = "peers"
-    """address -> what is known about it"""
+    """Peer address -> its entry in the address book."""
     BANS = "bans"
-    """address or node key -> reason and expiry"""
+    """Banned address or node key -> reason and expiry."""
     TESTS = "tests"
-    """scratch bucket of the self-check and the tests; never read by the node"""
+    """Scratch bucket for checks and tests. The node never reads it."""
 
 
 RETIRED: Final = (Table.PIXELS, Table.FILES)
-"""Buckets of an older schema. They are empty; rows that a migration left are removed when the store is opened."""
+"""Buckets that only older schemas used. Rows left by a migration are deleted when the store is opened."""
 
 BUCKETS: Final[tuple[str, ...]] = tuple(sorted({*map(str, Bucket), *map(str, Table)}))
-"""Every bucket that a store has; a bucket that the rules add is here without being named above."""
+"""The names of all buckets, including any consensus bucket that `Table` does not list."""
 
 _NAMES: Final = frozenset(BUCKETS)
 
 
 def check_bucket(bucket: str) -> None:
-    """Refuse a bucket that no store has (StoreMisuse)."""
+    """Raise StoreMisuse for an unknown bucket name."""
     if bucket not in _NAMES:
         raise StoreMisuse(f"bucket: expected a name in schema.BUCKETS, got {bucket!r}")
 
@@ -132,7 +137,7 @@ def check_value(value: bytes) -> None:
 
 
 def check_bounds(start: bytes, stop: bytes | None, limit: int | None) -> None:
-    """Refuse scan bounds that no key can have, and a negative limit (StoreMisuse)."""
+    """Raise StoreMisuse if a scan bound is longer than a key can be, or if the limit is negative."""
     for name, bound in (("start", start), ("stop", stop)):
         if bound is not None and len(bound) > KEY_BYTES_MAX:
             raise StoreMisuse(f"scan {name}: expected at most {KEY_BYTES_MAX} bytes, got {len(bound)}")

@@ -1,1 +1,1 @@
-"""Backing up a data directory, and restoring it."""
+"""Backs up and restores a node's data directory."""

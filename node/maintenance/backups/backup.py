@@ -1,9 +1,8 @@
-"""`db backup`: a compact copy of one moment of a store and the files beside it, also while a node runs.
+"""Implements `db backup`, which copies a consistent snapshot of the store and the other files, even while a node runs.
 
-Owns the copy. It is a data directory of its own (no private keys), so every `db` command and
-`node start` work on it. A backup that does not open with the same tip is removed and reported.
-
-While the copy is made, a running node cannot use pages again that became free since it began, so its file may grow.
+The backup is itself a data directory, without private keys, so every `db` command and `node start` work on
+it. A copy that fails its check is removed. During the copy, a running node cannot reuse freed pages, so its
+file may grow.
 """
 
 from __future__ import annotations
@@ -26,19 +25,19 @@ from .saved_files import Copied, files_left_out, image_store_of, save_files, siz
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backup:
-    """A finished copy."""
+    """The result of a backup or restore."""
 
     out: Path
     height: int
     tip: bytes
     size_bytes: int
-    """Of the store."""
+    """Size of the store's data file."""
     files: tuple[Copied, ...] = ()
-    """What was copied beside the store."""
+    """The other files and folders that were copied."""
     left_out: tuple[str, ...] = ()
-    """Of a backup: what the data directory has and the backup lacks. Of a restore: what was there and was kept."""
+    """For a backup, the names that it omits. For a restore, the existing items that were not overwritten."""
     image_store: str | None = None
-    """The bucket that holds the node's uploads, which are not copied."""
+    """URL of the S3 bucket with the node's uploads, if any. Its contents are not backed up."""
 
 
 def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
@@ -71,7 +70,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
             image_store=image_store_of(layout),
         )
     except BaseException:
-        for path in out.iterdir():  # it was empty
+        for path in out.iterdir():  # `out` was empty before
             if path.is_dir():
                 shutil.rmtree(path, ignore_errors=True)
             else:
@@ -80,7 +79,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 
 
 def check_copy(copy: DataDir) -> Backup:
-    """Return what a copied store holds; StoreDamage when its pages or its tip are not sound."""
+    """Check a copied store's pages and tip, and return a summary. Raises StoreDamage."""
     if problem := find_damage(copy.store):
         raise StoreDamage(str(copy.store / DATA_NAME), expected="undamaged pages", got=problem)
     with ReadOnlyStore.open(copy.store) as store, store.read() as reader:

@@ -1,6 +1,6 @@
-"""`db restore`: a backup takes the place of a data directory's store, and its other files are put back.
+"""Implements `db restore`, which replaces a data directory's store with a backup and restores its other files.
 
-The backup is checked first, and the old store stays as it is until the new file is whole and durable.
+The backup is checked first, and the old store is untouched until the new file is complete and on disk.
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ from .saved_files import restore_files
 
 
 def restore(backup: Path, layout: DataDir, *, replace: bool) -> Backup:
-    """Put a backup into a data directory; `replace`: also where there is a store already.
+    """Restore a backup into a data directory. An existing store is overwritten only with `replace`.
 
-    Raises MaintenanceRefused (no backup, another network, a store in the way), StoreLocked, StoreError or StoreDamage.
+    Raises MaintenanceRefused (no backup, another network, an existing store), StoreLocked, StoreError or
+    StoreDamage.
     """
     source = DataDir(root=backup)
     require_store(source.store)

@@ -1,6 +1,7 @@
-"""The files of a data directory that a backup holds beside the store, and how they are put back.
+"""Backs up and restores the files of a data directory other than the store.
 
-Only known names are copied, since anything else may be a private key or a passphrase. What is left out is listed.
+Only known names are copied, since anything else may be a private key or a passphrase. Omitted names are
+reported.
 """
 
 from __future__ import annotations
@@ -20,14 +21,17 @@ from ...settings.data_dir import PRIVATE_MODE, DataDir
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Item:
-    """A file or folder of a data directory that is saved."""
+    """A file or folder of the data directory that backups include."""
 
     name: str
     saved_as: str = ""
-    """Its name in the backup, if that differs."""
+    """The item's name in the backup, if that differs from `name`."""
     is_merged: bool = False
-    """A restore adds its files to an existing folder. Other items are restored only where they are missing, because the
-    present one is newer: a dropped token must not come back, and a witness must not forget a vote."""
+    """Whether a restore adds the item's files to an existing folder.
+
+    Other items are restored only if missing, because the existing one is newer: a revoked token must not come
+    back, and a witness must not forget a vote.
+    """
 
 
 ITEMS: Final = (
@@ -49,12 +53,12 @@ _DATABASE: Final = ".sqlite"
 _DATABASE_PARTS: Final = (".sqlite-wal", ".sqlite-shm")
 
 _NOT_LISTED: Final = frozenset({"store", "genesis.json", "links", "node.json"})
-"""Saved by the backup itself, or made again by the node."""
+"""Names that are not reported as omitted, because they are backed up separately or the node recreates them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Copied:
-    """How much of one item was copied."""
+    """The number of files and bytes copied for one item of a backup."""
 
     name: str
     files: int
@@ -62,7 +66,7 @@ class Copied:
 
 
 def size_of_files(root: Path) -> int:
-    """Return the bytes that the items of a data directory take."""
+    """Return the total size in bytes of the files that a backup copies besides the store."""
     total = 0
     for item in ITEMS:
         for file in _files(root / item.name):
@@ -72,7 +76,7 @@ def size_of_files(root: Path) -> int:
 
 
 def save_files(root: Path, backup: Path) -> tuple[Copied, ...]:
-    """Copy the items of a data directory, in which a node may be running, into a backup."""
+    """Copy the files other than the store from a data directory into a backup. The node may be running."""
     present = (item for item in ITEMS if (root / item.name).exists())
     copied = tuple(
         _copy(item, root / item.name, backup / (item.saved_as or item.name), in_use=True) for item in present
@@ -90,7 +94,7 @@ def files_left_out(root: Path, backup: Path) -> tuple[str, ...]:
 
 
 def image_store_of(layout: DataDir) -> str | None:
-    """Return the URL of the bucket in which a node keeps uploads. It is read from the index, whatever set it."""
+    """Return the URL of the node's S3 bucket for uploads, as recorded in its local bucket index, or None."""
     if not layout.bucket_index.exists():
         return None
     try:
@@ -104,7 +108,7 @@ def image_store_of(layout: DataDir) -> str | None:
 
 
 def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[str, ...]]:
-    """Put the items of a backup back without replacing a file; return what was copied, and which items were kept."""
+    """Restore a backup's files without overwriting any. Return what was copied, and the existing items kept."""
     copied, kept = [], []
     for item in ITEMS:
         source, target = backup / (item.saved_as or item.name), root / item.name
@@ -114,7 +118,7 @@ def restore_files(backup: Path, root: Path) -> tuple[tuple[Copied, ...], tuple[s
             copied.append(_copy(item, source, target))
         elif target.exists():
             kept.append(item.name)
-        else:  # whole or not at all, or a second attempt would keep the half
+        else:  # restore atomically, or a second attempt would keep a partial copy
             with temporary_folder(root) as scratch:
                 copied.append(_copy(item, source, scratch / item.name))
                 (scratch / item.name).rename(target)
@@ -157,7 +161,7 @@ def _copy(item: Item, source: Path, target: Path, *, in_use: bool = False) -> Co
 
 
 def _copy_database(file: Path, copy: Path) -> int:
-    """Copy an SQLite database as of one moment, which copying its files one by one does not do; return the bytes."""
+    """Copy an SQLite database consistently with its backup API, and return the copy's size in bytes."""
     copy.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
     copy.touch(mode=0o600)
     try:

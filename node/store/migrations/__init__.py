@@ -1,8 +1,8 @@
-"""Bringing a store of an older schema up to this one.
+"""Upgrades a store from an older schema version to the current one.
 
-Owns the table of migrations and their order. Each is made of transactions of bounded size. Until its last one the
-store is still one of the older schema, whole for the older facechain, and after a death at any instant the next
-opening goes on. A store that is newer than this facechain is refused where it is opened, not here.
+Each migration consists of transactions of bounded size. Until the last one commits, the store keeps its old
+version and the older release can still use it. After a crash, the migration resumes when the store is next
+opened.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from ..schema import RETIRED, SCHEMA_KEY, SCHEMA_VERSION, Table
 from .record_runs import build_runs, remove_retired
 
 MIGRATIONS: Final[Mapping[int, Callable[[Store], None]]] = MappingProxyType({1: build_runs})
-"""From which version to the next, by what."""
+"""For each old schema version, the function that migrates a store to the next version."""
 
 _log = logging.getLogger(__name__)
 
 
 def bring_up_to_date(store: Store) -> None:
-    """Migrate a store to this schema, and remove the rows that the schema has no more use for.
+    """Migrate a store to the current schema, and delete the rows of obsolete tables.
 
-    Raises StoreError; opening the store again then goes on.
+    Raises StoreError. The migration then resumes when the store is opened again.
     """
     with store.read() as reader:
         found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")

@@ -1,9 +1,9 @@
-"""Schema 1 to 2: the record index, one key for each record before, becomes sorted runs.
+"""Migrates schema 1 to 2, converting the record index from one key per record to sorted runs.
 
-Owns the transactions. Rows come from the old tables, not from bodies, so a pruned store is migrated too. The old
-keys are the new rows, in the same order; they are read in passes of bounded memory, and each run of each table is
-one transaction. A mark names the tip that the runs are made for: if an older facechain moved the tip in between,
-the runs are made anew.
+Rows are taken from the old tables instead of block bodies, so pruned stores can be migrated too. The old keys
+are the new rows, in the same order. They are read in passes of bounded memory, and each run of each table is
+written in one transaction. The migration records the tip, and starts over if an older release has moved it
+since.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
 PASS_ROWS: Final = 3 << 19
 """Rows that one pass over an old table keeps in memory, when a single run is not larger."""
 STEP_ROWS: Final = 1 << 16
-"""Rows that are read, or removed, in one step."""
+"""Number of rows read or deleted at a time."""
 
 MARK: Final = b"\x02"
-"""Key in `Table.RUNS` while a migration is under way: the tip that it is for."""
+"""Key in `Table.RUNS` that records, during a migration, the tip for which the runs are being built."""
 
 _TIP_KEY: Final = b"tip"
 _SCHEMA_2: Final = (2).to_bytes(4, "big")
@@ -42,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 
 def build_runs(store: Store) -> None:
-    """Make runs and their directory, then declare the store to be of schema 2; raises StoreError."""
+    """Build the sorted runs and their directory, then set the schema version to 2. Raises StoreError."""
     _begin(store)
     with store.read() as reader:
         leaves = _leaves(reader)
@@ -60,13 +60,13 @@ def build_runs(store: Store) -> None:
 
 
 def remove_retired(store: Store) -> None:
-    """Remove the rows of tables that this schema has no use for, step by step; raises StoreError."""
+    """Empty the tables that the current schema no longer uses, in small transactions. Raises StoreError."""
     for table in RETIRED:
         _empty(store, table)
 
 
 def _begin(store: Store) -> None:
-    """Go on with the runs that are there, if they were begun for this tip; else begin."""
+    """Keep the runs of an interrupted migration if the tip is unchanged, otherwise delete them and start over."""
     with store.read() as reader:
         tip = reader.get(Table.META, _TIP_KEY) or b""
         mark = reader.get(Table.RUNS, MARK)
@@ -94,7 +94,7 @@ def _empty(store: Store, table: Table) -> None:
 
 
 def _leaves(reader: Reader) -> list[Run]:
-    """Count the records of every block, in both tables; RunsDamaged when the tables disagree."""
+    """Return a level-0 run for each block with records. Raises RunsDamaged if the two old tables disagree."""
     pixels, files = (_counts(reader, source) for source in _SOURCES.values())
     if not np.array_equal(pixels, files):
         height = int(np.argmax(pixels != files))
@@ -115,7 +115,7 @@ def _counts(reader: Reader, source: Table) -> NDArray[np.int64]:
 
 
 def _old_rows(reader: Reader, source: Table) -> Iterator[Rows]:
-    """Yield the keys of an old table as rows, a step at a time."""
+    """Yield the keys of a schema 1 table as arrays of up to `STEP_ROWS` index rows."""
     for step in _steps(reader.scan(source)):
         text = b"".join(key for key, _ in step)
         if len(text) != len(step) * ROW_BYTES:
@@ -130,7 +130,7 @@ def _steps(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[list[tuple[bytes, by
 
 
 def _passes(live: list[Run]) -> Iterator[list[Run]]:
-    """Yield groups of adjacent runs that memory can hold at once, each of at least one run."""
+    """Yield groups of adjacent runs with at most `PASS_ROWS` rows in total. A larger run forms its own group."""
     group: list[Run] = []
     for run in live:
         if group and sum(item.rows for item in group) + run.rows > PASS_ROWS:
@@ -142,7 +142,7 @@ def _passes(live: list[Run]) -> Iterator[list[Run]]:
 
 
 def _write_pass(store: Store, table: Table, group: list[Run]) -> None:
-    """Write those runs of a group that are not there yet."""
+    """Write the runs of `group` that an earlier attempt has not already written."""
     with store.read() as reader:
         missing = [run for run in group if not _is_written(reader, table, run)]
         found = _select(reader, _SOURCES[table], missing) if missing else None
@@ -162,7 +162,7 @@ def _is_written(reader: Reader, table: Table, run: Run) -> bool:
 
 
 def _select(reader: Reader, source: Table, runs: list[Run]) -> Rows:
-    """Return the old rows of adjacent runs, in order."""
+    """Return the rows of a schema 1 table that fall in the height range of the adjacent `runs`, sorted."""
     first, last = runs[0].first, runs[-1].last
     parts = [np.empty((0, ROW_BYTES), np.uint8)]
     for rows in _old_rows(reader, source):

@@ -1,10 +1,10 @@
-"""The directory of the record index: which runs there are, and when runs become one.
+"""Maintains `Table.RUNS`, the list of the record index's sorted runs.
 
-Owns the rows of `Table.RUNS` and the rule of merging. A run covers a range of heights. The list of runs is a
-function of the heights and record counts of the active chain alone: each block with records adds a run of
-level 0 at the end, and whenever the last `FAN` runs have one level and few enough rows together, they become
-one run of the next level. Rows of merged runs stay in the directory, so that a disconnect undoes a merge exactly.
-The rule is that of protocol version 2, which commits to the runs.
+A run covers a range of heights, and the list depends only on the heights and record counts of the active
+chain. Each block with records appends a run of level 0. Whenever the last `FAN` runs have the same level and
+few enough rows in total, they are merged into one run of the next level. Entries of merged runs are kept, so
+that disconnecting a block can undo a merge exactly. Protocol version 2 commits to these runs and defines the
+merge rule.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from ..schema import Table, height_key, prefix_stop
 FAN: Final = rules.FAN
 MAX_RUN_ROWS: Final = rules.MAX_RUN_ROWS
 is_due = rules.is_due
-"""The rule of merging; it is here for programs that were written for release 0.1.0."""
+"""Alias of the consensus rule for when runs are merged, kept for programs written for release 0.1.0."""
 
 LIVE: Final = b"\x00"
-"""First byte of the key of a run that holds rows; the run's first height follows."""
+"""Key prefix of a live (unmerged) run. The run's first height follows."""
 MERGED: Final = b"\x01"
-"""First byte of the key of a run that went into a larger one; its level and first height follow."""
+"""Key prefix of a run that was merged into a larger one. Its level and first height follow."""
 
 _VALUE: Final = struct.Struct(">BQQ")
 _LIVE_KEY_BYTES: Final = 9
@@ -34,30 +34,29 @@ _MERGED_KEY_BYTES: Final = 10
 
 
 class RunsDamaged(StoreError):
-    """The record index is not as it was written."""
+    """The record index is damaged."""
 
     code = "store-damaged"
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
-        """Name the place and keep both sides."""
         super().__init__(
             f"{place}: expected {expected}, got {got}; restore a backup, or run 'facechain db reindex'"
         )
 
 
 class Run(rules.Run):
-    """One sorted run in each of the two run tables, over the same records."""
+    """A directory entry for one sorted run, which has the same records in the pixel-hash and file-hash tables."""
 
     __slots__ = ()
 
     @property
     def live_key(self) -> bytes:
-        """Key of the directory row while the run holds rows."""
+        """Key of this run's directory row while the run is live (not merged)."""
         return LIVE + height_key(self.first)
 
     @property
     def merged_key(self) -> bytes:
-        """Key of the directory row after the run went into a larger one."""
+        """Key of this run's directory row after it was merged into a larger run."""
         return MERGED + bytes([self.level]) + height_key(self.first)
 
     def encode(self) -> bytes:
@@ -76,7 +75,7 @@ class Run(rules.Run):
 
 
 def directory_of(leaves: Iterable[Run]) -> list[tuple[bytes, bytes]]:
-    """Return all directory rows, ascending, that blocks with these level-0 runs lead to."""
+    """Return the sorted directory rows that result from appending these level-0 runs and merging as required."""
     live: list[Run] = []
     rows: dict[bytes, bytes] = {}
     for leaf in leaves:
@@ -89,29 +88,29 @@ def directory_of(leaves: Iterable[Run]) -> list[tuple[bytes, bytes]]:
 
 
 def live_runs(reader: Reader) -> list[Run]:
-    """Return the runs that hold rows, oldest first."""
+    """Return the runs that have not been merged into larger ones, oldest first."""
     return [Run.decode(key, value) for key, value in reader.scan(Table.RUNS, start=LIVE, stop=MERGED)]
 
 
 def newest_runs(reader: Reader, count: int) -> list[Run]:
-    """Return the last `count` runs that hold rows, oldest of them first."""
+    """Return the last `count` live runs, oldest first."""
     rows = reader.scan(Table.RUNS, start=LIVE, stop=MERGED, reverse=True, limit=count)
     return [Run.decode(key, value) for key, value in rows][::-1]
 
 
 def due_runs(reader: Reader) -> list[Run]:
-    """Return the newest runs if they are to become one, oldest first; else nothing."""
+    """Return the newest runs, oldest first, if they are due to be merged. Otherwise return an empty list."""
     group = newest_runs(reader, rules.FAN)
     return group if rules.is_due(group) else []
 
 
 def put_live(writer: Writer, run: Run) -> None:
-    """Enter a run that holds rows."""
+    """Add a live run to the directory."""
     writer.put(Table.RUNS, run.live_key, run.encode())
 
 
 def put_merged(writer: Writer, group: Sequence[Run]) -> Run:
-    """Enter that a group of live runs became one; return that one."""
+    """Record in the directory that the runs of `group` were merged, and return the merged run."""
     for run in group:
         writer.delete(Table.RUNS, run.live_key)
         writer.put(Table.RUNS, run.merged_key, run.encode())
@@ -121,7 +120,7 @@ def put_merged(writer: Writer, group: Sequence[Run]) -> Run:
 
 
 def take_parts(writer: Writer, whole: Run) -> list[Run]:
-    """Enter that a merged run is its parts again; return them, oldest first. Raises RunsDamaged."""
+    """Undo a merge in the directory, and return the restored runs, oldest first. Raises RunsDamaged."""
     prefix = MERGED + bytes([whole.level - 1])
     rows = writer.scan(
         Table.RUNS, start=prefix + height_key(whole.first), stop=prefix_stop(prefix), limit=rules.FAN

@@ -1,7 +1,7 @@
-"""Which runs cannot have a hash, so that a look-up does not slow down as runs become more.
+"""Keeps a Bloom filter for each run of the record index, so that look-ups skip most runs.
 
-Owns a filter for each run: bits that the hashes of its rows set. A hash whose bits are not all set is not in the run; one in 150
-that are not there looks as if it were, and costs a visit. Filters are in memory alone, and look-ups make them, one each.
+About one in 150 absent hashes is a false positive, which costs one search of the run. Filters exist only in
+memory and are built lazily, at most one per look-up.
 """
 
 from __future__ import annotations
@@ -20,26 +20,26 @@ from .table import chunk_rows, whole_runs
 
 BITS_PER_ROW: Final = 12
 FILTER_BYTES_MAX: Final = 1 << 25
-"""Of all filters together, enough for 11 million records in both tables. Runs beyond it are visited."""
+"""Memory limit for all filters, enough for 11 million records in both tables. Runs without one are always searched."""
 
 WORDS: Final = 4
-"""Of 32 bits, each a place of the hash among the bits: it is random, so any of its bytes do."""
+"""Number of filter bits per hash. Hashes are already random, so their first 32-bit words serve as the positions."""
 _FIRST_WORDS: Final = struct.Struct(f"={WORDS}I")
 
 
 class RunFilter:
-    """The bits of one run in one table."""
+    """The Bloom filter of one run in one table."""
 
     __slots__ = ("bits", "run", "size")
 
     def __init__(self, run: Run) -> None:
-        """Start without bits: every hash may be there."""
+        """Create the filter without its bits. `read` builds them."""
         self.run = run
         self.size = BITS_PER_ROW * run.rows
         self.bits = b""
 
     def may_have(self, words: Sequence[int]) -> bool:
-        """Tell whether the run may have a hash that begins with these words; for a filter with bits."""
+        """Return whether the run may contain a hash that starts with these 32-bit words. Call `read` first."""
         for word in words:
             place = word % self.size
             if not self.bits[place >> 3] >> (place & 7) & 1:
@@ -47,7 +47,7 @@ class RunFilter:
         return True
 
     def read(self, reader: Reader, table: Table) -> None:
-        """Make the bits of the run's rows."""
+        """Build the filter from the run's stored rows."""
         import numpy as np  # noqa: PLC0415
 
         bits, missing = np.zeros(self.size, np.bool_), self.run.rows
@@ -58,34 +58,34 @@ class RunFilter:
             bits[rows[:, :WORDS] % self.size] = True
             missing -= len(rows)
         if missing:
-            bits[:] = True  # damaged: whoever looks there is told
+            bits[:] = True  # the run is damaged: make every look-up read it and raise
         self.bits = np.packbits(bits, bitorder="little").tobytes()
 
 
 @dataclass(frozen=True, slots=True)
 class _Present:
-    """What there is at one tip, in one table."""
+    """The cached list of one table's filters, valid for one tip and chunk count."""
 
     tip_hash: bytes
     chunks: int
     filters: Sequence[RunFilter]
-    """Of the runs, oldest first."""
+    """One filter for each live run, oldest first."""
 
 
 class RunFilters:
-    """The filters of the runs of a chain; safe to share between threads."""
+    """A thread-safe cache of the Bloom filters for a chain's record index."""
 
     def __init__(self, *, bytes_max: int = FILTER_BYTES_MAX) -> None:
-        """Start without any; 0 keeps none."""
+        """`bytes_max` limits the filters' total memory, and 0 disables them."""
         self._bytes_max = bytes_max
         self._lock = Lock()
         self._making = Lock()
         self._kept: dict[tuple[Table, int, bytes], RunFilter] = {}
-        """By table, and the first height and the hash of the last block of a run, which names all records up to there."""
+        """Filters by table, first height and last block hash of the run. That hash identifies all the run's records."""
         self._present: dict[Table, _Present] = {}
 
     def runs_with(self, reader: Reader, table: Table, digest: bytes, *, tip_hash: bytes) -> list[Run]:
-        """Return the runs that may have a hash, oldest first; raises RunsDamaged as `whole_runs`."""
+        """Return the runs that may contain `digest`, oldest first. Raises RunsDamaged as `whole_runs` does."""
         words = _FIRST_WORDS.unpack_from(digest)
         possible, without_bits = list[Run](), list[RunFilter]()
         for known in self._at(reader, table, tip_hash).filters:
@@ -99,7 +99,7 @@ class RunFilters:
         return possible
 
     def _read_one(self, without_bits: Sequence[RunFilter], reader: Reader, table: Table) -> None:
-        """Make the first filter for which there is room, unless another look-up makes one."""
+        """Build the first missing filter that fits the memory limit, unless another thread is building one."""
         if self._making.acquire(blocking=False):
             try:
                 with self._lock:

@@ -1,4 +1,4 @@
-"""Where the records of a block come from, and the sizes of the rows that they become. Holds values only."""
+"""Defines the row layout of the record index, and builds rows from a block's records without numpy."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from ....consensus.records import RECORD_BYTES
 
 HASH_BYTES: Final = 32
 ROW_BYTES: Final = 48
-"""Hash, height u64, statement index u32, record index u32, big-endian: sorted by hash, then by place."""
+"""Size of an index row: hash, height u64, statement index u32, record index u32.
+
+The numbers are big-endian, so rows sort by hash and then by position in the chain.
+"""
 CHUNK_ROWS: Final = 341
-"""Rows of a chunk, the value of one key: with LMDB's page header they fill four pages to the last byte."""
+"""Rows per chunk, which is one stored value. With LMDB's page header, they fill exactly four pages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +32,7 @@ def count_rows(batches: Sequence[PlacedRecords]) -> int:
 
 
 def plain_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Iterator[bytes]:
-    """Yield the rows of a block in the order of its records; `column` is where the hash begins in a record."""
+    """Yield a block's index rows, unsorted. `column` is the byte offset of the hash within a record."""
     for batch in batches:
         place = height.to_bytes(8, "big") + batch.statement.to_bytes(4, "big")
         for number, start in enumerate(range(column, len(batch.packed), RECORD_BYTES)):

@@ -1,7 +1,7 @@
-"""Rows of the record index as arrays: made from the records of a block, put in order, cut into chunks.
+"""Builds, sorts and chunks rows of the record index as numpy arrays.
 
-Owns the arrays and their order; the layout of a row is in `placed`. Reads and writes nothing. It imports numpy, so it is
-imported by the first block with records, not before.
+The row layout is defined in `placed`. Other modules import this one lazily, so that numpy is loaded only when
+needed.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from ..schema import height_key
 from .placed import CHUNK_ROWS, HASH_BYTES, ROW_BYTES, PlacedRecords, count_rows
 
 CHUNKS_AT_ONCE: Final = 48
-"""Chunks that are gathered in one step when a run is written."""
+"""Number of chunks that are copied into memory at a time while a run is written."""
 
 _PLACE: Final = struct.Struct(">QI")
 
 Rows = NDArray[np.uint8]
-"""Array of shape (rows, 48)."""
+"""Rows of the record index, as a byte array of shape (rows, 48)."""
 
 
 def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Rows:
-    """Return the rows of a block in order; `column` is where the hash begins in a record."""
+    """Return a block's index rows, sorted. `column` is the byte offset of the hash within a record."""
     rows = np.empty((count_rows(batches), ROW_BYTES), np.uint8)
     start = 0
     for batch in batches:
@@ -41,9 +41,9 @@ def block_rows(height: int, batches: Sequence[PlacedRecords], column: int) -> Ro
 
 
 def order_of(rows: Rows) -> NDArray[np.intp]:
-    """Return the indexes that put rows in ascending order of all their bytes.
+    """Return the indexes that sort the rows bytewise.
 
-    The first eight bytes decide nearly always; rows that share them are put in order by their whole text.
+    The first eight bytes almost always decide, and only ties are compared in full.
     """
     keys = np.ascontiguousarray(rows[:, :8]).view(">u8").ravel().astype(np.uint64)
     order = np.argsort(keys, kind="stable")
@@ -60,13 +60,13 @@ def order_of(rows: Rows) -> NDArray[np.intp]:
 
 
 def is_ascending(rows: Rows) -> bool:
-    """Tell whether every row is above the one before it."""
+    """Return whether the rows are in strictly ascending order."""
     texts = _texts(rows)
     return bool((texts[1:] > texts[:-1]).all())
 
 
 def _texts(rows: Rows) -> NDArray[np.bytes_]:
-    """Return whole rows as comparable items: of equal length, so numpy's order is that of the bytes."""
+    """View each row as a fixed-length byte string, which numpy compares bytewise."""
     return np.ascontiguousarray(rows).view(f"S{ROW_BYTES}").ravel()
 
 
@@ -76,10 +76,10 @@ def heights_of(rows: Rows) -> NDArray[np.uint64]:
 
 
 def chunks(first: int, rows: Rows, order: NDArray[np.intp] | None = None) -> Iterator[tuple[bytes, bytes]]:
-    """Yield (key, value) of a run's chunks, ascending; `order` puts the rows in order on the way.
+    """Yield the (key, value) pairs of a run's chunks in ascending order. `order`, if given, sorts `rows`.
 
-    The key is the run's first height and the chunk's last row: the first key at or above a hash is the
-    chunk in which that hash begins.
+    The key is the run's first height followed by the chunk's last row. Seeking to a hash therefore finds the
+    first chunk that can contain it.
     """
     prefix = height_key(first)
     step = CHUNKS_AT_ONCE * CHUNK_ROWS

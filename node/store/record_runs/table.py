@@ -1,7 +1,7 @@
-"""The record index in the store: adding and removing a block's records, and looking a hash up.
+"""Adds and removes a block's records in the record index, and looks up hashes.
 
-Owns the rows of the run tables. Everything works inside a transaction of the caller. What the tables hold is a
-function of the active chain: connecting a block and disconnecting it leaves them as they were, byte for byte.
+All functions work inside the caller's transaction. The tables depend only on the active chain: connecting and
+then disconnecting a block restores them byte for byte.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ if TYPE_CHECKING:
     from .rows import Rows
 
 RUN_TABLES: Final[tuple[tuple[Table, int], ...]] = ((Table.PIXEL_RUNS, 0), (Table.FILE_RUNS, 32))
-"""Each table with the place of its hash in a record."""
+"""Each run table, with the byte offset in a record of the hash that it indexes."""
 FEW_ROWS: Final = 32
-"""Of a block, up to which they are put in order without arrays."""
+"""Blocks with at most this many records are sorted without numpy."""
 LOGICAL_NAMES: Final = {Table.PIXEL_RUNS: Table.PIXELS, Table.FILE_RUNS: Table.FILES}
-"""Under which name a row counts in the kept sum over rows of dropped bodies: that of schema 1."""
+"""The schema 1 name of each run table. The stored checksum over pruned rows (`RowSum`) still uses these names."""
 
 
 def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> None:
@@ -59,7 +59,7 @@ def add_block(writer: Writer, height: int, batches: Sequence[PlacedRecords]) -> 
 def _block_chunks(
     height: int, batches: Sequence[PlacedRecords], column: int, count: int
 ) -> Iterable[tuple[bytes, bytes]]:
-    """Return the chunks of a block's run."""
+    """Return the (key, value) chunks of the run that indexes one block."""
     if count <= FEW_ROWS:
         rows = sorted(plain_rows(height, batches, column))
         return ((height_key(height) + rows[-1], b"".join(rows)),)
@@ -69,7 +69,7 @@ def _block_chunks(
 
 
 def remove_block(writer: Writer, height: int) -> None:
-    """Remove the records of the block at the tip, undoing the merges that it brought; raises RunsDamaged."""
+    """Remove the tip block's records from the index, undoing the merges that it caused. Raises RunsDamaged."""
     newest = newest_runs(writer, 1)
     if not newest or newest[0].last != height:
         got = str(newest[0]) if newest else "nothing"
@@ -84,7 +84,7 @@ def remove_block(writer: Writer, height: int) -> None:
 
 
 def whole_runs(reader: Reader, table: Table) -> list[Run]:
-    """Return the runs that hold rows, oldest first; RunsDamaged when the table has not as many chunks as they need."""
+    """Return the live runs, oldest first. Raises RunsDamaged if the table has the wrong number of chunks for them."""
     runs = live_runs(reader)
     chunks = sum(-(-run.rows // CHUNK_ROWS) for run in runs)
     if (found := reader.count(table)) != chunks:
@@ -95,10 +95,10 @@ def whole_runs(reader: Reader, table: Table) -> list[Run]:
 def find(
     reader: Reader, table: Table, digest: bytes, *, limit: int, runs: Sequence[Run] | None = None
 ) -> list[bytes]:
-    """Return the places (16 bytes) of at most `limit` records with this hash, oldest first.
+    """Return the chain positions (16 bytes each) of at most `limit` records with this hash, oldest first.
 
-    `runs` are those that `whole_runs` returned in the same transaction; without them they are read. Raises RunsDamaged
-    also when a chunk or a run is missing somewhere: the hash could have been there.
+    `runs` must come from `whole_runs` in the same transaction, and are read if omitted. Raises RunsDamaged if
+    any chunk or run is missing, because it could have contained the hash.
     """
     places: list[bytes] = []
     for run in whole_runs(reader, table) if runs is None else runs:
@@ -109,7 +109,7 @@ def find(
 
 
 def read_run(reader: Reader, table: Table, run: Run) -> Rows:
-    """Return all rows of a run as they are stored; raises RunsDamaged when they are not as many as they should."""
+    """Return all stored rows of a run. Raises RunsDamaged if their number is wrong."""
     import numpy as np  # noqa: PLC0415
 
     if run.rows > reader.count(table) * CHUNK_ROWS:
@@ -138,7 +138,7 @@ def _read_into(reader: Reader, table: Table, run: Run, target: Rows) -> list[byt
 
 
 def _merge(writer: Writer, group: Sequence[Run]) -> None:
-    """Make one run of adjacent ones, one table after the other, so that memory holds one table's rows."""
+    """Merge adjacent runs into one. The tables are processed one at a time, to limit memory."""
     import numpy as np  # noqa: PLC0415
 
     from .rows import chunks, order_of  # noqa: PLC0415
@@ -155,7 +155,7 @@ def _merge(writer: Writer, group: Sequence[Run]) -> None:
 
 
 def _split(writer: Writer, whole: Run) -> Run:
-    """Undo a merge; return the last of the runs that are there again."""
+    """Undo a merge, and return the newest of the restored runs."""
     from .rows import chunks, heights_of  # noqa: PLC0415
 
     parts = take_parts(writer, whole)
@@ -173,9 +173,9 @@ def _split(writer: Writer, whole: Run) -> Run:
 
 
 def pixel_hashes_from(reader: Reader, whole: Run, part: RunShape, start: bytes, count: int) -> bytes:
-    """Return the pixel hashes of up to `count` rows of a stored run, from the row `start` on, joined.
+    """Return up to `count` concatenated pixel hashes of the stored run `whole`, beginning at the row `start`.
 
-    Only those of the blocks of `part`, a run that became part of the stored one, count.
+    Only rows in the height range of `part`, a run that was merged into `whole`, are included.
     """
     import numpy as np  # noqa: PLC0415
 

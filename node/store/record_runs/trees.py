@@ -1,8 +1,8 @@
-"""The Merkle trees over the pixel hashes of runs, to which the chain commits since protocol version 2.
+"""Builds the Merkle trees over each run's pixel hashes, which blocks commit to since protocol version 2.
 
-Owns what is kept of a tree: a hash and the first row of each group of leaves. The rest of a group is made again from the
-rows in the store when a gap in it is to be proven. A run of a state may be part of a larger one in the tables, which are
-merged one block earlier, or were since. Trees are kept in memory, and made again after a restart.
+The trees prove that an image is *not* registered. Only the root and first row of each group of leaves are
+cached in memory; the rest of a group is recomputed from the store for a proof. A run that the state commits
+to may already be part of a larger stored run, because the tables merge one block earlier than the state.
 """
 
 from __future__ import annotations
@@ -29,26 +29,26 @@ if TYPE_CHECKING:
     from .rows import Rows
 
 GROUP_LEAVES: Final = 32
-"""Leaves of a group, a power of two: a group's root is a node of the run's tree."""
+"""Leaves per group. It is a power of two, so that a group's root is a node of the run's Merkle tree."""
 
 GROUP_ROWS: Final = GROUP_LEAVES * LEAF_HASHES
 
 TREES_KEPT: Final = 16_384
-"""Runs whose trees are kept, the last used ones; all trees of 10 million records take 2 MB."""
+"""Size of the LRU cache of run trees. All trees for 10 million records take 2 MB."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunTree:
-    """The upper part of the tree of one run."""
+    """The cached upper levels of one run's Merkle tree."""
 
     tops: tuple[bytes, ...]
-    """Root over each group of leaves."""
+    """The Merkle root of each group of leaves."""
     starts: tuple[bytes, ...]
-    """First row of each group, as it is stored."""
+    """The first index row of each group of leaves."""
 
     @classmethod
     def of(cls, rows: Rows) -> RunTree:
-        """Make the tree of a run's rows."""
+        """Build the Merkle tree over a run's sorted rows."""
         leaves = leaf_hashes(rows[:, :HASH_BYTES].tobytes())
         groups = range(0, len(leaves), GROUP_LEAVES)
         return cls(
@@ -58,21 +58,20 @@ class RunTree:
 
     @property
     def root(self) -> bytes:
-        """The root over the run."""
+        """The Merkle root of the whole run."""
         return merkle.root(self.tops)
 
 
 class RunTrees:
-    """The trees of the runs that were asked for; safe to share between threads."""
+    """A thread-safe LRU cache of the runs' Merkle trees."""
 
     def __init__(self) -> None:
-        """Start without any."""
         self._lock = Lock()
         self._kept: OrderedDict[bytes, RunTree] = OrderedDict()
 
     def tree(self, reader: Reader, run: Run) -> RunTree:
         """Return the tree of a run of the active chain; raises RunsDamaged."""
-        # The hash of its last block names all records up to there.
+        # The hash of the run's last block identifies all its records.
         key = height_key(run.first) + (reader.get(Table.ACTIVE, height_key(run.last)) or b"")
         with self._lock:
             found = self._kept.get(key)
@@ -87,7 +86,7 @@ class RunTrees:
         return made
 
     def gap(self, reader: Reader, run: Run, pixel_hash: bytes) -> Gap | None:
-        """Return where a run has no such hash, None when it has it; raises RunsDamaged."""
+        """Return a proof that `run` does not contain `pixel_hash`, or None if it does. Raises RunsDamaged."""
         tree = self.tree(reader, run)
         above = bisect_left(tree.starts, pixel_hash, key=lambda row: row[:HASH_BYTES])
         group = max(above - 1, 0)
@@ -104,10 +103,10 @@ class RunTrees:
 
 
 class StoredRuns:
-    """The records of a store's chain, for connecting the block that follows its tip (`consensus.record_runs`)."""
+    """Implements `consensus.record_runs.RunSource` on the store, for connecting the block after its tip."""
 
     def __init__(self, reader: Reader, trees: RunTrees) -> None:
-        """Read through `reader`, which must stay open."""
+        """`reader` must stay open while this object is used."""
         self._reader = reader
         self._trees = trees
 
@@ -123,7 +122,7 @@ class StoredRuns:
 
 
 def rows_of(reader: Reader, run: Run) -> Rows:
-    """Return the rows with the pixel hashes of a run, in order, also when it is part of a stored one."""
+    """Return the sorted pixel-hash rows of a run, even if it has been merged into a larger stored run."""
     from .rows import heights_of  # noqa: PLC0415 - numpy
 
     whole = _containing(reader, run)
