@@ -1,4 +1,5 @@
-"""The node's HTTP side: JSON API, events, metrics, and the server that also carries the explorer.
+"""The node's HTTP API: JSON routes, server-sent events and Prometheus metrics.
 
-It reads the chain through `port.NodePort` and changes nothing but by `NodePort.submit`.
+`routes` lists every route, `handlers` parse the requests, and `views` build the JSON. The API reaches the
+running node only through the `NodePort` interface.
 """

@@ -1,7 +1,7 @@
-"""What the JSON of good answers looks like: a schema for each operation of the OpenAPI document.
+"""Defines the JSON schema of each successful API response, for the OpenAPI document.
 
-Owns the schemas. Answers may have more members than are named here: later releases add some. A test holds the schemas
-against answers of a node.
+Responses may contain more fields than their schema lists, because later releases add some. A test checks the
+schemas against a real node's responses.
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ COMPONENTS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         ),
     }
 )  # fmt: skip
-"""Schemas that several answers share."""
+"""Named schemas that several responses share, published as OpenAPI components."""
 
 ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
     {
@@ -493,4 +493,4 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
         "get_health": record(status=TEXT, height=NUMBER),
     }
 )  # fmt: skip
-"""The schema of the good answer in JSON, by the name of the handler."""
+"""The JSON schema of each route's successful response, by the name of its handler."""

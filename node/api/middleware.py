@@ -1,7 +1,7 @@
-"""What applies to every request: access, known parameters, one form of error, security headers, metrics.
+"""The middleware around every HTTP request: authentication, load limits, error responses, headers and metrics.
 
-Owns the order of these. Pages of other origins can read answers only if the setting `api_origins` names them
-(`handlers.sharing`).
+Web pages of other origins can read responses only if the setting `api_origins` lists them (see
+`handlers.sharing`).
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ _log = logging.getLogger(__name__)
 
 PAGE_METHODS: Final = frozenset({"GET", "HEAD"})
 OPEN_METHODS: Final = frozenset({"OPTIONS"})
-"""What tells nothing but which methods there are."""
+"""HTTP methods that never require a token, because they reveal only which methods a route allows."""
 ADMIN_ROUTES: Final = frozenset((row.method, row.path) for row in ROUTES if row.access is Access.ADMIN)
 WRITE_PARAMETERS: Final = {
     (row.method, row.path): tuple(query.name for query in row.query)
     for row in ROUTES
     if row.access in {Access.WRITE, Access.ADMIN}
 }
-"""The query parameters of each route that writes. It refuses others, since a write cannot be taken back."""
+"""The valid query parameters of each route that writes. Others are rejected, since a write cannot be undone."""
 OPEN_PATHS: Final = frozenset({"/healthz"})
 EVENTS_PATH: Final = "/v1/events"
 OPEN_POSTS: Final = frozenset(
@@ -51,11 +51,11 @@ OPEN_POSTS: Final = frozenset(
         *("/v1/matches/byBinding", "/v1/matches/byContent"),
     }
 )
-"""Posts that change nothing, so they need what a read needs."""
+"""POST routes that change nothing, and therefore need only read access."""
 
 
 def _check_access(request: web.Request, context: ApiContext) -> None:
-    """Refuse a write, or a guarded read, without the token, and the operator's routes to everybody else."""
+    """Raise `ApiProblem` 401 or 403 unless the request has the access that its route requires."""
     method = "GET" if request.method == "HEAD" else request.method
     if (method, _route_name(request)) in ADMIN_ROUTES:
         context.config.admin.check(request, context.config.tokens)
@@ -77,7 +77,7 @@ def _route_name(request: web.Request) -> str:
 
 @web.middleware
 async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Check access, run the handler, and turn everything it raises into the one form of error."""
+    """Check access, run the handler, convert any exception to a JSON error, and add the default headers."""
     context = context_of(request)
     started = time.monotonic()
     context.load.asking.add(request.protocol)
@@ -103,7 +103,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
         response = storage_unavailable(error).response()
     except ConsensusError as error:
         response = problem_of(error).response()
-    except Exception:  # noqa: BLE001 - a fault in one handler is one 500, not the node's end
+    except Exception:  # noqa: BLE001 - a handler's bug must give a 500, not stop the node
         _log.exception("%s %s failed", request.method, request.path)
         response = ApiProblem(
             500, "internal", "internal error in this node; its log has the details"
@@ -119,7 +119,7 @@ async def answer(request: web.Request, handler: Handler) -> web.StreamResponse:
 
 
 async def _run(request: web.Request, handler: Handler, context: ApiContext) -> web.StreamResponse:
-    """Run a handler unless too many are running; event streams have their own limit."""
+    """Run a handler, or raise 503 if too many are running. Event streams have their own limit."""
     if request.path == EVENTS_PATH:
         return await handler(request)
     if context.load.requests >= context.config.requests_max:
@@ -138,14 +138,14 @@ async def _run(request: web.Request, handler: Handler, context: ApiContext) -> w
 
 
 def _allowed(request: web.Request, error: web.HTTPException) -> web.Response | None:
-    """Return what OPTIONS is told, which load balancers ask to see whether a server lives; None for all else."""
+    """Return a 204 response for an OPTIONS request, which load balancers use as a health check; otherwise None."""
     if request.method != "OPTIONS" or not isinstance(error, web.HTTPMethodNotAllowed):
         return None
     return web.Response(status=204, headers={"Allow": ", ".join(sorted({*error.allowed_methods, "OPTIONS"}))})
 
 
 def _http_problem(request: web.Request, error: web.HTTPException) -> ApiProblem:
-    """Give the errors of the HTTP layer the same form."""
+    """Convert one of aiohttp's HTTP exceptions into an `ApiProblem`."""
     if error.status == web.HTTPNotFound.status_code:
         return ApiProblem(
             404, "no-such-path", f"there is no route {request.path}; see /openapi.json", got=request.path

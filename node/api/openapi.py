@@ -1,4 +1,4 @@
-"""The OpenAPI 3.1 document, generated from the table of routes."""
+"""Generates the API's OpenAPI 3.1 document from the table in `routes`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .routes import JSON, ROUTES
 OPENAPI_VERSION: Final = "3.1.0"
 PATH: Final = "/openapi.json"
 COMMON_ERRORS: Final = (400, 401, 503)
-"""A parameter that cannot be read; a token that is missing; a node that is busy or cannot read its store."""
+"""Error statuses that any route can return: invalid parameter, missing token, and busy or failing node."""
 
 PATH_PATTERNS: Final = {
     "block": "^([0-9]{1,19}|[0-9a-fA-F]{64})$",
@@ -24,7 +24,7 @@ PATH_PATTERNS: Final = {
     "manifestId": "^[^/]{1,255}$",
     "role": f"^({'|'.join(role.label for role in Role)})$",
 }
-"""What a part of a path looks like when it is not a hash or a key."""
+"""Regular expressions for the path parameters that are not 64 hex digits, by parameter name."""
 
 ERROR_SCHEMA: Final[dict[str, Any]] = {
     "type": "object",
@@ -48,7 +48,7 @@ ERROR_SCHEMA: Final[dict[str, Any]] = {
 
 
 def openapi_document(version: str) -> dict[str, Any]:
-    """Return the whole document; `version` is that of the running software."""
+    """Return the OpenAPI document. `version` is the version of the running software."""
     paths: dict[str, dict[str, Any]] = {}
     for route in ROUTES:
         paths.setdefault(route.path, {})[route.method.lower()] = _operation(route)
@@ -115,7 +115,7 @@ def _operation(route: Route) -> dict[str, Any]:
 
 
 def _common_errors(route: Route) -> tuple[int, ...]:
-    """Return what every route can answer; those that need no token never ask for one."""
+    """Return the `COMMON_ERRORS` that apply to a route, omitting 401 if it never requires a token."""
     return tuple(status for status in COMMON_ERRORS if status != 401 or route.access is not Access.OPEN)
 
 

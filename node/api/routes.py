@@ -1,6 +1,6 @@
-"""The one table of the API's routes: what the server serves and what the OpenAPI document says.
+"""Lists every API route with its handler, access level and description.
 
-Owns paths, access and descriptions. A route that is not here is neither served nor documented.
+Both the server and the OpenAPI document are built from this table, so they cannot disagree.
 """
 
 from __future__ import annotations
@@ -39,8 +39,10 @@ ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
 HASH: Final = {"type": "string", "pattern": ONE_HASH}
 ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
 BOUND: Final = "^(IQ[c-f][0-9A-Za-z+/]{43}|Mio[wx](M[DT][AE][wx]){22}M[AQ])(==)?$"
-"""In base64, an ISCC Image-Code of 256 bits, or schema 2 and 68 bits of a TrustMark. The node also reads an Image-Code that
-stands among other units, and other schemas."""
+"""OpenAPI pattern for a base64 soft binding value: a 256-bit ISCC Image-Code, or a 68-bit TrustMark of schema 2.
+
+The node also accepts other schemas, and an Image-Code among other ISCC units.
+"""
 JSON: Final = "application/json"
 OCTETS: Final = "application/octet-stream"
 
@@ -454,4 +456,4 @@ ROUTES: Final[tuple[Route, ...]] = (
         errors=(503,),
     ),
 )
-"""Every route of the API but the document that is made of this table."""
+"""Every route of the API except `/openapi.json`, which is generated from this table."""

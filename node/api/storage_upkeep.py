@@ -1,4 +1,4 @@
-"""Background work on a node's bucket: noticing the start and end of an outage, and finishing what it interrupted."""
+"""Monitors the node's S3 image bucket in the background, and resumes the work that an outage interrupted."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from ..pictures.uploaded import UploadedFiles
 
 STEP_SECONDS: Final = 2.0
 PROBE_SECONDS: Final = 60.0
-"""Between two checks of a bucket that works. One that failed is checked at every step."""
+"""Interval between health checks of a working bucket. A failing one is checked every `STEP_SECONDS`."""
 
 _log = logging.getLogger(__name__)
 
 
 async def maintain_bucket(files: UploadedFiles) -> None:
-    """Run until cancelled; return at once if the node has no bucket."""
+    """Check the S3 bucket and finish its pending work until cancelled. Return at once if there is no bucket."""
     if files.remote is None:
         return
     bucket, probe_at = files.remote.bucket, 0.0
@@ -32,7 +32,7 @@ async def maintain_bucket(files: UploadedFiles) -> None:
         except StorageUnavailable:  # the bucket has logged it
             if bucket.is_available:  # access was denied, which will not change soon
                 await asyncio.sleep(PROBE_SECONDS)
-        except Exception:  # noqa: BLE001 - whatever is wrong with the bucket, the node stays up
+        except Exception:  # noqa: BLE001 - a bucket problem must not stop the node
             _log.exception("could not maintain the image store")
             await asyncio.sleep(PROBE_SECONDS)
         await asyncio.sleep(STEP_SECONDS)

@@ -1,8 +1,8 @@
-"""Uploaded images whose batch never reached the chain, or left it: they would fill the quota for good.
+"""Deletes uploaded images whose batch never reached the chain or has left it, so that they do not fill the quota.
 
-Owns when they go. An upload may be the only copy, so its age is counted by the time of the tip and not by the clock, and a
-node that catches up deletes nothing. It has to be stray at two looks in a row: during a reorganisation a batch may be
-neither on the chain nor in the mempool.
+An upload may be the only copy, so deletion is cautious. Its age is measured by the tip's timestamp instead of
+the clock, and a node that is catching up deletes nothing. A file must be unregistered in two consecutive
+sweeps, because during a reorganisation its batch may be neither on the chain nor in the mempool.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ log = logging.getLogger(__name__)
 DAY_SECONDS: Final = 86_400
 KEPT_SECONDS: Final = 7 * DAY_SECONDS
 PARTS: Final = 256
-"""Images are looked at by the first byte of their hash, so that no look takes long."""
+"""Number of parts that a sweep is split into, by the first byte of the file hash, so that each is short."""
 PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 
 async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
-    """Look at every upload once a day, until cancelled."""
+    """Check every upload once a day and delete the unregistered ones, until cancelled."""
     suspects: dict[int, set[bytes]] = {}
     for first in cycle(range(PARTS)):
         await asyncio.sleep(PART_SECONDS)
@@ -41,10 +41,10 @@ async def sweep_uploads(context: ApiContext, objects: ObjectFolder) -> None:
 async def sweep_part(
     context: ApiContext, objects: ObjectFolder, first: int, suspects: dict[int, set[bytes]]
 ) -> int:
-    """Delete the stray uploads whose hash begins with a byte; return how many.
+    """Delete old, unregistered uploads whose hash starts with the byte `first`, and return their number.
 
-    `suspects` holds, by that byte, what was stray at the look before, and is brought up to date.
-    The mempool is read before the snapshot: a statement leaves it only after its block is in the store.
+    `suspects` maps each first byte to the files found unregistered in the previous sweep, and is updated. The
+    mempool is read before the snapshot, because a statement leaves it only after its block is stored.
     """
     before = suspects.pop(first, set())
     if context.node.status().syncing:

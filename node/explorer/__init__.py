@@ -1,1 +1,4 @@
-"""The explorer: server-rendered pages over the same reads as the JSON API, without outside requests."""
+"""The explorer: the node's web pages for browsing the chain and checking images.
+
+Pages are rendered on the server from the same views as the JSON API, and load nothing from other sites.
+"""

@@ -1,4 +1,4 @@
-"""What the audit page shows of an uploaded image. The search itself is `media.verdict.lookup`."""
+"""Builds the template values for the result of checking an uploaded image. `media.verdict.lookup` does the search."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ __all__ = ["DROPPED", "Upload", "Verdict", "audit", "audit_view", "data_url", "e
 NEAREST_SHOWN: Final = 3
 
 Verdict = StrEnum("Verdict", {**{item.name: item.value for item in Result}, "UNREADABLE": "unreadable"})  # type: ignore[misc]
-"""The values of the page's `data-verdict`: an audit's result, or that the file is no image."""
+"""Values of the page's `data-verdict` attribute: an audit result, or `unreadable` for a file that is no image."""
 
 
 def data_url(pixels: Pixels) -> str:
-    """Return a small copy of an image that a page can embed."""
+    """Return a thumbnail of an image as a `data:` URL that a page can embed."""
     made = small_copy(pixels)
     return f"data:{made.media_type};base64,{base64.b64encode(made.data).decode()}"
 
 
 def audit_view(snapshot: Snapshot, upload: Upload, lookup: Lookup | None) -> dict[str, Any]:
-    """Return the values of the page; `lookup` is None for a file that was not decoded."""
+    """Return the template values for an uploaded image's registry result. `lookup` is None if decoding failed."""
     view = {
         "height": snapshot.height,
         "threshold": LOOK_MATCH_DISTANCE,
@@ -72,7 +72,7 @@ def audit_view(snapshot: Snapshot, upload: Upload, lookup: Lookup | None) -> dic
 
 
 def _claims(snapshot: Snapshot, judgement: Judgement) -> list[dict[str, Any]]:
-    """Return the registrations that were judged, the deciding one first."""
+    """Return the JSON for all registrations of the matched image, starting with the one that decided the result."""
     first = None if judgement.primary is None else judgement.primary.story
     if first is None:
         return []
@@ -82,7 +82,7 @@ def _claims(snapshot: Snapshot, judgement: Judgement) -> list[dict[str, Any]]:
 
 
 def examine(data: bytes) -> Upload:
-    """Hash and decode an uploaded file for `audit`. Never raises on hostile bytes."""
+    """Hash and decode an uploaded file for `audit`. A malformed file gives an undecoded `Upload`, not an error."""
     try:
         image = examine_image(data, "image")
     except ImageRejected as error:
@@ -91,9 +91,9 @@ def examine(data: bytes) -> Upload:
 
 
 def audit(snapshot: Snapshot, upload: Upload, asked: Search | None = None) -> dict[str, Any]:
-    """Return the values of the page from hashes alone, for programs written against commit a9bab1c.
+    """Return the audit page's template values using hashes only. Kept for code written against release a9bab1c.
 
-    It has no pixels to compare, so a match is never confirmed. The pages use `check_upload`.
+    No pixels are compared, so a visual match is never confirmed. The explorer itself uses `check_upload`.
     """
     judgement = judge_hashes(
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked

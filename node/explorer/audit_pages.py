@@ -1,4 +1,4 @@
-"""The page on which people check an image, a proof file, or both together. `/audit` and `/detect` both show it."""
+"""Serves the page at `/audit` and `/detect`, on which visitors check an image, a proof file, or both together."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from .proof_check import check_proof, is_proof
 
 
 async def audit_form(request: web.Request) -> web.Response:
-    """The page on which files are dropped."""
+    """Show the form for uploading an image or a proof file."""
     return await show_page(request, "detect.html", result=None, proof=None)
 
 
 async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStatus.OK) -> web.Response:
-    """What this node says of an image, of a proof file, or of both together."""
+    """Check an uploaded image, a proof file or both, and show the result page."""
     files = await uploaded_files(request)
     image, proof = files.get("image", b""), files.get("proof", b"")
-    if is_proof(image) and not proof:  # dropped or chosen where the image belongs
+    if is_proof(image) and not proof:  # a proof file was put in the image field
         image, proof = b"", image
     if not image and not proof:
         raise bad_request("image", expected="a file", got="none; choose one and try again")
@@ -47,7 +47,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
 
 
 async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | None]:
-    """Return an upload and the verdict on it; None for a file that cannot be read, which the page explains."""
+    """Check an uploaded image, and return it with its detection result, which is None for an unreadable file."""
     try:
         checked = await check_upload(context, data, preview=data_url)
     except ApiProblem as problem:
@@ -58,6 +58,6 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
 
 
 def _shown(found: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:
-    """Return the file hashes of the registered images that the answer shows."""
+    """Return the file hashes of the registered images that the result page displays."""
     shown = [] if found is None or found.registration is None else [found.registration.file_hash]
     return shown if proof is None or "file_hash" not in proof else [*shown, bytes.fromhex(proof["file_hash"])]

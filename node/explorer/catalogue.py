@@ -1,6 +1,6 @@
-"""Which batches and stages there are, by age, kept between two questions.
+"""Caches the list of all batches and stages on the chain, in order of height, for the gallery pages.
 
-Owns the list. It is read from the state once; after that only new blocks are read, unless the chain was reorganised.
+The list is read from the state once. After that only new blocks are read, unless the chain is reorganised.
 """
 
 from __future__ import annotations
@@ -19,24 +19,24 @@ from ..api.base.snapshot import Snapshot
 from ..store.schema import Table
 
 BLOCKS_READ_MAX: Final = 200
-"""New blocks that are read one by one; after more of them the whole state is read again."""
+"""Most new blocks read incrementally. If more have arrived, the catalogue is rebuilt from the state."""
 
 _ID_BYTES: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A batch or a stage of the chain."""
+    """A batch or stage on the chain, as listed in the explorer's catalogue."""
 
     height: int
     id: bytes
     author: bytes
     stage_type: int
-    """0 for a batch."""
+    """The `StageType` of a stage, or 0 for an image batch."""
 
 
 class Catalogue:
-    """Lists entries, the newest first; safe to share between threads."""
+    """A thread-safe, cached list of the chain's batches and stages."""
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -47,7 +47,7 @@ class Catalogue:
     def newest(
         self, snapshot: Snapshot, stage_type: int, *, author: bytes | None = None, skip: int = 0, limit: int
     ) -> tuple[list[Entry], int]:
-        """Return entries of a type (0: batches), and how many there are."""
+        """Return a page of the entries of one stage type (0 for batches), newest first, and their total number."""
         with self._lock:
             self._follow(snapshot)
             found = [
@@ -58,13 +58,13 @@ class Catalogue:
         return list(islice(reversed(found), skip, skip + limit)), len(found)
 
     def counted(self, snapshot: Snapshot, stage_type: int) -> Counter[bytes]:
-        """Return how many entries of a type each author has."""
+        """Count the entries of one stage type (0 for batches) by author."""
         with self._lock:
             self._follow(snapshot)
             return Counter(entry.author for entry in self._entries if entry.stage_type == stage_type)
 
     def _follow(self, snapshot: Snapshot) -> None:
-        """Bring the list to the tip of a snapshot."""
+        """Update the cached entries to match a snapshot's tip."""
         chain = snapshot.chain
         tip = chain.tip_hash()
         if tip == self._tip:

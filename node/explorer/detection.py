@@ -1,7 +1,7 @@
-"""The page that tells anybody whether an image is marked or registered as AI-generated.
+"""Serves `/detect`, the public page that reports whether an image is marked or registered as AI-generated.
 
-An image comes here only when its visitor sends it. The exact look-up before that needs only its hashes, which
-`static/detect.js` computes.
+The image is uploaded only when the visitor presses the button. Before that, `static/detect.js` hashes it in
+the browser and looks up only the hashes.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from .frame import Page
 
 
 async def detect_form(request: web.Request) -> web.Response:
-    """The page on which an image is dropped."""
+    """Show the `/detect` form for uploading an image."""
     return await audit_form(request)
 
 
 async def detect_picture(request: web.Request) -> web.Response:
-    """The verdict on an image or a proof file that was sent."""
+    """Check an image or proof file posted to `/detect`, and show the result. An unreadable image gives status 400."""
     return await audit_image(request, unreadable_status=HTTPStatus.BAD_REQUEST)
 
 

@@ -1,6 +1,6 @@
-"""How the images of a page stand. Pages show many, so most are judged by their batch.
+"""Computes the revocation status of the many images on an explorer page, using a shortcut for most.
 
-Owns the short cut: an image that nobody named, and that was registered once, stands as its batch does.
+An image that was registered once and that no other statement refers to has the same status as its batch.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from ..proofs.standing import Standings
 
 
 class FaceStandings:
-    """Judges for one page, from one snapshot."""
+    """Computes and caches the revocation status of batches and images while one page is rendered."""
 
     def __init__(self, snapshot: Snapshot) -> None:
         self._snapshot = snapshot
@@ -22,7 +22,7 @@ class FaceStandings:
         self._opened: dict[bytes, OpenBatch | None] = {}
 
     def of_batch(self, batch: bytes) -> Result:
-        """Return how a batch stands."""
+        """Return a batch's revocation status, such as verified, withdrawn or disputed."""
         if batch not in self._batches:
             opened = self._open(batch)
             at_hand = None if opened is None else opened.statement
@@ -37,7 +37,7 @@ class FaceStandings:
         return self._opened[batch]
 
     def of_image(self, batch: bytes, index: int, pixel_hash: bytes) -> Result:
-        """Return how image `index` of a batch stands; one that waits for a block, or was pruned, has nothing against it."""
+        """Return the revocation status of image `index` in a batch. An unconfirmed or pruned image counts as verified."""
         opened = self._open(batch)
         chain = self._snapshot.chain
         is_named = opened is None or index in opened.named

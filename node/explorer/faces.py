@@ -1,4 +1,4 @@
-"""The faces of a block or a batch: which images it registers, page by page, and which this node can show."""
+"""Builds the paginated image grids of the explorer's block, batch and home pages."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from .face_standings import FaceStandings
 
 BATCHES_SEARCHED_MAX: Final = 20
 FACES_TRIED_MAX: Final = 64
-"""Where the newest faces are looked for: so many public batches, and so many images of each."""
+"""Most images examined in each batch when choosing the newest images for the home page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Page:
-    """One page of faces."""
+    """One page of an image grid, with its page number and the totals of pages and images."""
 
     faces: list[dict[str, Any]]
     number: int
-    """From 1."""
+    """The page number, starting at 1."""
     pages: int
     total: int
 
@@ -43,7 +43,7 @@ def face_page(
     per_page: int,
     snapshot: Snapshot | None = None,
 ) -> Page:
-    """Return page `number` of the images in these statements, in order; with a snapshot, each with how it stands."""
+    """Return page `number` of the images in these statements. With a snapshot, add their revocation status."""
     batches = [(item, item.header.batch) for item in statements]
     total = sum(0 if batch is None else batch.record_count for _, batch in batches)
     pages = max(-(-total // per_page), 1)
@@ -56,7 +56,7 @@ def face_page(
 
 
 def mark_against(faces: Iterable[dict[str, Any]], standings: FaceStandings) -> None:
-    """Say of each face that does not stand what became of it."""
+    """Set each grid item's `against` to its revocation status, such as `withdrawn`, or to None if it is verified."""
     for face in faces:
         batch, pixels = bytes.fromhex(face["batch"]), bytes.fromhex(face["pixel_hash"])
         result = standings.of_image(batch, face["index"], pixels)
@@ -69,7 +69,7 @@ def _faces(
     first: int,
     last: int,
 ) -> Iterator[dict[str, Any]]:
-    """Yield faces number `first` to `last` - 1; only the batches that hold some of them are decoded."""
+    """Yield the grid items for images `first` to `last` - 1, decoding only the batches that contain them."""
     start = 0
     for statement, batch in batches:
         if batch is None:
@@ -99,12 +99,12 @@ def _face(
 
 
 def face_view(opened: OpenBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
-    """Return what a grid shows of one image of an open batch, if nothing speaks against it."""
+    """Return the grid item for one image of a decoded batch, without its revocation status."""
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
 def newest_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
-    """Return the newest public faces that nothing speaks against, for the first page."""
+    """Return the grid items of the newest public images that are neither withdrawn nor disputed."""
     return list(islice(_standing_faces(snapshot, objects), NEWEST_FACES))
 
 
@@ -118,7 +118,7 @@ def _standing_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> Iterato
 
 
 def standing(numbers: Iterable[int], opened: OpenBatch, standings: FaceStandings) -> Iterator[int]:
-    """Yield the images of a batch that nothing speaks against; none when something speaks against all of it."""
+    """Yield those of a batch's image indexes that are neither withdrawn nor disputed, individually or as a batch."""
     batch = opened.statement.id
     if standings.of_batch(batch) is not Result.VERIFIED:
         return
@@ -128,5 +128,5 @@ def standing(numbers: Iterable[int], opened: OpenBatch, standings: FaceStandings
 
 
 def is_held(objects: ObjectFolder | None, digest: bytes) -> bool:
-    """Tell whether this node can show an image."""
+    """Return whether this node has a displayable file with this hash."""
     return objects is not None and objects.can_show(digest)

@@ -1,6 +1,6 @@
-"""The list of blocks as people read it: those in which something was said, and the rest folded into lines.
+"""Builds the home page's list of blocks, collapsing each run of quiet blocks into one row.
 
-Owns which blocks are folded: empty ones, which keep the chain's clock going, and those that hold only checkpoints.
+A block is quiet if it is empty or contains only checkpoint votes.
 """
 
 from __future__ import annotations
@@ -15,26 +15,27 @@ from ..api.views.blocks import block_summary
 
 ROWS: Final = 12
 BLOCKS_LOOKED_AT_MAX: Final = 1_000
-"""For one page. The next one begins where this one ended, so quiet years are folded step by step."""
+"""Most blocks examined for one page of the block list. The next page continues where this one stopped."""
 BLOCKS_KEPT: Final = 4_096
-"""Blocks of which is remembered what they hold."""
+"""Most entries in each cache of the block list: the statement kinds per block, and the runs of quiet blocks."""
 
 Kinds = tuple[tuple[str, int], ...]
 _EMPTY_ROOT: Final = EMPTY_BODY.root()
 
 
 class Folding:
-    """Makes the rows; safe to share between threads."""
+    """Builds the rows of the explorer's block list, collapsing runs of blocks without content. It is thread-safe."""
 
     def __init__(self) -> None:
         self._known: dict[bytes, Kinds] = {}
         self._quiet: dict[bytes, int] = {}
-        """By the hash of a quiet block: the lowest height from which on all blocks up to it are quiet, as far as seen."""
+        """Maps an empty or checkpoint-only block's hash to the lowest known height of the run that it ends."""
 
     def rows(self, snapshot: Snapshot, before: int | None) -> dict[str, Any]:
-        """Return rows of blocks below a height, newest first, and where the next page starts.
+        """Return the block list's rows below height `before`, newest first, and where the next page starts.
 
-        A row is a block with its `kinds`, or a run of quiet blocks: `folded`, how many, from `height` to `oldest`.
+        A row is either one block with its statement `kinds`, or a run of `folded` quiet blocks from `height`
+        down to `oldest`.
         """
         height = snapshot.height if before is None else min(before - 1, snapshot.height)
         rows: list[dict[str, Any]] = []
@@ -67,14 +68,12 @@ class Folding:
         _bound(self._quiet)
 
     def _kinds(self, snapshot: Snapshot, sealed: SealedHeader) -> Kinds:
-        """Return what a block holds by kind, the most frequent first; nothing for a quiet block."""
+        """Count a block's statements by kind, most frequent first. Empty for an empty or checkpoint-only block."""
         if sealed.header.body_root == _EMPTY_ROOT:
             return ()
         known = self._known.get(sealed.hash)
         if known is None:
-            statements = snapshot.chain.statements_at(
-                sealed.height
-            )  # None: a batch whose records were dropped
+            statements = snapshot.chain.statements_at(sealed.height)  # None stands for a pruned batch
             found = Counter(Kind.IMAGE_BATCH if item is None else item.kind for item in statements)
             is_quiet = found.keys() == {Kind.CHECKPOINT}
             known = () if is_quiet else tuple((kind.label, count) for kind, count in found.most_common())
@@ -84,6 +83,6 @@ class Folding:
 
 
 def _bound(kept: dict[bytes, Any]) -> None:
-    """Forget the oldest entries of what has grown too large."""
+    """Evict a cache's oldest entries until it has at most `BLOCKS_KEPT`."""
     while len(kept) > BLOCKS_KEPT:
         kept.pop(next(iter(kept.copy())), None)

@@ -1,7 +1,4 @@
-"""What every page of the explorer needs: its frame, a picture that was sent to it, and problems shown as pages.
-
-Owns no page. Those are in modules of their own.
-"""
+"""Provides what all explorer pages share: rendering in the common layout, form uploads and error pages."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 async def show_page(request: web.Request, template: str, **values: Any) -> web.Response:
-    """Render a page with what every page shows: the network, the tip, and keys by their names."""
+    """Render a template with the values that every page needs: node status, root path and the names of keys."""
     context = context_of(request)
     found = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
     names = {key.hex(): name for key, name in found.items()}
@@ -34,12 +31,12 @@ async def show_page(request: web.Request, template: str, **values: Any) -> web.R
 
 
 def root_of(request: web.Request) -> str:
-    """Return the way from a page to the first one, relative: a proxy may serve the node below a path of its own."""
+    """Return the relative URL from the requested page to the site root, which a proxy may have put under a prefix."""
     return "../" * (request.rel_url.raw_path.count("/") - 1) or "./"
 
 
 async def uploaded_picture(request: web.Request) -> bytes:
-    """Return the bytes of the form's file field."""
+    """Return the file uploaded in the form's `image` field. Raises `ApiProblem` 400 if there is none."""
     data = (await uploaded_files(request)).get("image")
     if not data:
         raise bad_request("image", expected="a file", got="none; choose one and try again")
@@ -47,7 +44,7 @@ async def uploaded_picture(request: web.Request) -> bytes:
 
 
 async def uploaded_files(request: web.Request) -> dict[str, bytes]:
-    """Return the files of a form by the names of their fields."""
+    """Return the contents of the files in a multipart form, by field name."""
     seconds = context_of(request).config.read_body_seconds
     if request.content_type != "multipart/form-data":
         raise bad_request("form", expected="multipart/form-data", got=request.content_type)
@@ -66,7 +63,7 @@ async def uploaded_files(request: web.Request) -> dict[str, bytes]:
 
 
 def as_page(handler: Page) -> Page:
-    """Show a problem as a page."""
+    """Wrap a page handler so that an `ApiProblem` is shown as an HTML error page."""
 
     async def answer(request: web.Request) -> web.StreamResponse:
         try:
@@ -82,7 +79,7 @@ def as_page(handler: Page) -> Page:
 
 @web.middleware
 async def lost_as_page(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Show browsers a page where there is none; programs get the API's form of the error."""
+    """Show browsers an HTML page for an unknown path. Other clients get the API's JSON error."""
     try:
         return await handler(request)
     except web.HTTPNotFound:

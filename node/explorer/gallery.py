@@ -1,7 +1,7 @@
-"""What there is to look at: batches with some of their faces, clusters with the face in the middle, models, producers.
+"""Builds the template values for the gallery pages: batches, clusters, models and producers.
 
-Owns which faces stand for a batch and which one is in the middle of a cluster. Whether a face was withdrawn is the
-judgement of `proofs.standing`; what was is not among those that are shown here.
+It chooses the sample images of a batch and the most typical image of a cluster. Withdrawn and disputed images
+are never chosen.
 """
 
 from __future__ import annotations
@@ -36,16 +36,16 @@ from .faces import face_view, standing
 FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
-"""Images that are looked at for one that was not withdrawn."""
+"""Most images examined when searching for a sample that has not been withdrawn."""
 BATCHES_COUNTED_MAX: Final = 10_000
-"""Of one model."""
+"""Most batches counted for one model on the models page."""
 BATCHES_SEARCHED_MAX: Final = 20
-"""Of one model, for faces that can be shown: others may be private or withdrawn."""
+"""Most recent batches of a model searched for sample images, since some may be private or withdrawn."""
 MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
 
 
 class Gallery:
-    """Reads one snapshot of the chain for one page."""
+    """Builds the cards for batches, clusters and models from one snapshot of the chain."""
 
     def __init__(self, snapshot: Snapshot, objects: ObjectFolder | None) -> None:
         self._snapshot = snapshot
@@ -53,7 +53,7 @@ class Gallery:
         self._faces = FaceStandings(snapshot)
 
     def batch(self, batch: bytes, *, faces: int = FACES_OF_A_BATCH) -> dict[str, Any]:
-        """Return what a list shows of a batch on the chain: numbers, and faces of different clusters that stand."""
+        """Return the template values of a batch's card: its counts, and sample images from different clusters."""
         snapshot = self._snapshot
         place, entry = snapshot.chain.place_of(batch), snapshot.state.stage(batch)
         opened = None if place is None else snapshot.batches.open(snapshot.chain, place)
@@ -85,7 +85,7 @@ class Gallery:
         }
 
     def clusters(self, place: Place, opened: OpenBatch) -> list[dict[str, Any]]:
-        """Return the clusters of a batch, the largest first, each with the face in its middle."""
+        """Return the clusters of a batch, largest first, each with its most typical image."""
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
         looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
         found = []
@@ -102,7 +102,7 @@ class Gallery:
         return sorted(found, key=lambda item: -item["images"])
 
     def model(self, entry: Entry) -> dict[str, Any]:
-        """Return a model: what it says of itself, how it was measured, and faces that were made with it."""
+        """Return the template values of a model's card: its description, measurements and sample images."""
         chain = self._snapshot.chain
         found = chain.statement(entry.id)
         payload = None if found is None else found[1].decode_payload()
@@ -127,7 +127,7 @@ class Gallery:
         }
 
     def _made_with(self, batches: list[Place]) -> list[dict[str, Any]]:
-        """Return faces of the newest batch that can be shown."""
+        """Return sample images from the newest of these batches that has any to show."""
         for place in reversed(batches[-BATCHES_SEARCHED_MAX:]):
             statement = self._snapshot.chain.statement_at(place)
             faces = (
@@ -139,7 +139,7 @@ class Gallery:
 
 
 def clusters_of(opened: OpenBatch) -> NDArray[np.uint16]:
-    """Return the cluster of each image, the last two bytes of its record."""
+    """Return the cluster number of each image in a batch, read from the last two bytes of its record."""
     records = np.frombuffer(opened.records.packed, np.uint8).reshape(-1, RECORD_BYTES)
     return records[:, -2:].copy().view(">u2")[:, 0].astype(np.uint16)
 
@@ -147,9 +147,10 @@ def clusters_of(opened: OpenBatch) -> NDArray[np.uint16]:
 def from_the_middle(
     clusters: NDArray[np.uint16], looks: NDArray[np.uint8] | None
 ) -> Iterator[tuple[int, NDArray[np.intp], float | None]]:
-    """Yield each cluster with its images from the middle outwards, and how many bits lie between on average.
+    """Yield (cluster, image indexes from most to least typical, mean distance in bits) for each cluster.
 
-    The middle is what most of the cluster's looks have in common, bit by bit. Without looks the order is that of the batch.
+    Distances are measured to the bitwise majority of the cluster's perceptual hashes, given in `looks`.
+    Without hashes, the images stay in batch order.
     """
     order = np.argsort(clusters, kind="stable")
     names, starts, sizes = np.unique(clusters[order], return_index=True, return_counts=True)
@@ -169,7 +170,7 @@ def from_the_middle(
 def producers_view(
     snapshot: Snapshot, catalogue: Catalogue, names: Mapping[bytes, str], sealed: Counter[bytes]
 ) -> list[dict[str, Any]]:
-    """Return everybody who may register or seal, or ever could; those with the most batches first."""
+    """Return the table rows for all current and former producers and submitters, those with most batches first."""
     roles: dict[bytes, list[dict[str, Any]]] = {}
     for role, key, entry in role_entries(snapshot):
         if role in MAKERS:

@@ -1,4 +1,4 @@
-"""The pages on which people browse: batches with their faces, clusters, models, producers."""
+"""Serves the explorer's gallery pages: batches, clusters, models and producers."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ from .gallery import Gallery, clusters_of, producers_view
 BATCHES_PER_PAGE: Final = 6
 MODELS_PER_PAGE: Final = 10
 BLOCKS_COUNTED: Final = 1_000
-"""The latest ones, of which a page says who sealed how many."""
+"""Number of recent blocks over which the pages count each producer's mined blocks."""
 PAGE_MAX: Final = 1_000_000
 
 CATALOGUE: Final[web.AppKey[Catalogue]] = web.AppKey("catalogue", Catalogue)
 
 
 def sealed_lately(context: ApiContext, producer: bytes | None = None) -> list[tuple[int, bytes]]:
-    """Return height and producer of the latest blocks, or of a producer's; call on the event loop's thread."""
+    """Return (height, producer) for the latest blocks, optionally of one producer. Call this on the event loop."""
     latest = islice(context.node.chain.tree.tip.ancestors(), BLOCKS_COUNTED)
     return [
         (node.height, node.producer) for node in latest if node.height and producer in {None, node.producer}
@@ -41,7 +41,7 @@ def sealed_lately(context: ApiContext, producer: bytes | None = None) -> list[tu
 
 
 async def gallery(request: web.Request) -> web.Response:
-    """Batches with some of their faces, newest first."""
+    """Show a page of batches with sample images, newest first."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     text = request.query.get("author")
@@ -61,7 +61,7 @@ async def gallery(request: web.Request) -> web.Response:
 
 
 async def clusters(request: web.Request) -> web.Response:
-    """The clusters of a batch, each with the face in its middle; or all faces of one."""
+    """Show a batch's clusters with their most typical images, or with `?cluster=N` the images of one cluster."""
     batch, context = path_hash(request, "batch"), context_of(request)
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     text = request.query.get("cluster")
@@ -90,7 +90,7 @@ async def clusters(request: web.Request) -> web.Response:
 
 
 async def models(request: web.Request) -> web.Response:
-    """Generators: how they were measured, what was made with them, whether they were withdrawn."""
+    """Show a page of generator models with their measurements, sample images and revocation status."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
 
@@ -106,7 +106,7 @@ async def models(request: web.Request) -> web.Response:
 
 
 async def producers(request: web.Request) -> web.Response:
-    """Who registers images and seals blocks."""
+    """Show the organisations that may register images or mine blocks."""
     context, catalogue = context_of(request), request.app[CATALOGUE]
     sealed = Counter(producer for _, producer in sealed_lately(context))
 
@@ -128,4 +128,4 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
     ("GET", "/models", models),
     ("GET", "/producers", producers),
 )
-"""Every page of this module."""
+"""The routes of the gallery pages, as (method, path, handler)."""

@@ -1,6 +1,6 @@
-"""The explorer's pages: handlers that put views into templates.
+"""Serves the explorer's main pages, and adds all explorer routes to the web application.
 
-Owns the routes of the pages. They show what the JSON API says; nothing here changes anything.
+Each handler renders a template with the same views that the JSON API returns. No page changes any state.
 """
 
 from __future__ import annotations
@@ -43,26 +43,26 @@ from .thumbnails import add_thumbnails
 
 PAGE_MAX: Final = 10_000_000
 BATCHES_OF_A_KEY: Final = 3
-"""That its page shows."""
+"""Number of recent batches shown on a key's account page."""
 STATIC_CACHE: Final = "public, max-age=31536000, immutable"
 
 
 @dataclass(slots=True)
 class FirstPage:
-    """The first page as it was made last, and what it shows."""
+    """The cached HTML of the home page, with the cache key `shown` for which it was rendered."""
 
     shown: tuple[object, ...] = ()
     body: bytes = b""
     folding: Folding = field(default_factory=Folding)
     making: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """So that of many who ask at once one waits for the page to be made, and the others for that one."""
+    """Lock that makes concurrent requests share one rendering of the home page."""
 
 
 FIRST_PAGE: Final[web.AppKey[FirstPage]] = web.AppKey("first-page", FirstPage)
 
 
 async def index(request: web.Request) -> web.Response:
-    """The tip, the newest faces and the latest blocks."""
+    """Show the home page: the tip, the newest images and the latest blocks."""
     text = request.query.get("before")
     before = None if text is None else read_uint(text, "before")
     context, last = context_of(request), request.app[FIRST_PAGE]
@@ -84,7 +84,7 @@ async def index(request: web.Request) -> web.Response:
 
 
 def _shown(context: ApiContext) -> tuple[object, ...]:
-    """Return by what the first page is known: while it is the same, so is the page, but for what changes all the time."""
+    """Return the home page's cache key, which changes every second and whenever the displayed state changes."""
     node, objects = context.node, context.objects
     return (
         node.now_ms() // 1000,
@@ -97,7 +97,7 @@ def _shown(context: ApiContext) -> tuple[object, ...]:
 
 
 async def block(request: web.Request) -> web.Response:
-    """One block with its faces beside height and hash (the paper's figure 10)."""
+    """Show one block with its statements and images (figure 10 of the PPSA-GAN paper)."""
     at = read_block_name(request.match_info["block"])
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     context = context_of(request)
@@ -115,7 +115,7 @@ async def block(request: web.Request) -> web.Response:
 
 
 async def statement(request: web.Request) -> web.Response:
-    """One statement, with the faces of a batch."""
+    """Show one statement and, for a batch, its images."""
     statement_id = path_hash(request, "id")
     number = query_uint(request, "page", 1, maximum=PAGE_MAX, minimum=1)
     context = context_of(request)
@@ -142,7 +142,7 @@ async def statement(request: web.Request) -> web.Response:
 
 
 async def image(request: web.Request) -> web.Response:
-    """One image with its trail (the paper's figure 11)."""
+    """Show one registered image with its provenance (figure 11 of the PPSA-GAN paper)."""
     digest = path_hash(request, "hash")
     context = context_of(request)
     asked = search_of(context.node)
@@ -161,7 +161,7 @@ async def image(request: web.Request) -> web.Response:
 
 
 def _first(image: Any) -> Any | None:
-    """Return the claim to tell about: the oldest that stands as the image does; None when the oldest has no record here."""
+    """Return the oldest registration whose status equals the image's overall result, or None if that is unknown."""
     if image["result"] is None:
         return None
     kept = [claim for claim in image["claims"] if not claim["pruned"]]
@@ -170,7 +170,7 @@ def _first(image: Any) -> Any | None:
 
 
 async def account(request: web.Request) -> web.Response:
-    """One public key: its roles and sequences."""
+    """Show one public key with its roles, recent batches and mined blocks."""
     key = path_hash(request, "key")
     context = context_of(request)
     view = await context.reader.view(
@@ -196,7 +196,7 @@ async def account(request: web.Request) -> web.Response:
 
 
 async def network(request: web.Request) -> web.Response:
-    """Peers, roles, proposals and parameters."""
+    """Show the network page: peers, roles, proposals, equivocations and consensus parameters."""
     context = context_of(request)
     stored, roles, proposals = await context.reader.view(
         lambda snapshot: (stored_status(snapshot), roles_view(snapshot, None), proposals_view(snapshot))
@@ -214,7 +214,7 @@ async def network(request: web.Request) -> web.Response:
 
 
 async def search(request: web.Request) -> web.Response:
-    """Go to what a height, name or hash means, or list what it may mean."""
+    """Search for a height, name or hash. Redirect to a single result, or list several."""
     wanted = request.query.get("q", "").strip()
     if len(wanted) > SEARCH_CHARACTERS_MAX:
         raise bad_request("q", expected=f"at most {SEARCH_CHARACTERS_MAX} characters", got=len(wanted))
@@ -233,7 +233,7 @@ async def search(request: web.Request) -> web.Response:
 
 
 async def static(request: web.Request) -> web.Response:
-    """One static file; its address carries the version of its content."""
+    """Serve a static file with unlimited caching, since its URL includes a hash of the content."""
     found = static_files().get(request.match_info["name"])
     if found is None:
         raise not_found("no-such-path", f"the explorer has no file {request.path}", got=request.path)
@@ -254,7 +254,7 @@ PAGES: Final[tuple[tuple[str, str, Page], ...]] = (
     ("GET", "/audit", audit_form),
     ("POST", "/audit", audit_image),
 )
-"""Every page that has no module of its own."""
+"""The routes of the main pages, as (method, path, handler). The gallery and `/detect` have their own tables."""
 
 
 def add_pages(app: web.Application) -> None:

@@ -1,7 +1,6 @@
-"""What a node says of a proof file that a visitor brought.
+"""Checks a proof file that a visitor uploaded, and builds the template values for the result.
 
-Owns the page's view of it. The judgement is that of `consensus.audit.judgement`, as in `facechain verify`; the node's own chain
-vouches for the block in which the proof ends.
+The checks are those of `facechain verify`. The node's own chain serves as the trust anchor.
 """
 
 from __future__ import annotations
@@ -20,16 +19,16 @@ from .audit import Upload
 
 MAGICS: Final = (MAGIC, ABSENCE_MAGIC)
 OF_ANOTHER_PICTURE: Final = frozenset({"file bytes", "pixels"})
-"""Layers that fail when the proof is sound and the picture is not the one that it is about."""
+"""Names of the checks that fail when a proof is valid but belongs to a different image."""
 
 
 def is_proof(data: bytes) -> bool:
-    """Tell whether a file begins as proofs do."""
+    """Return whether a file starts with the magic bytes of a proof file."""
     return data.startswith(MAGICS)
 
 
 def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[str, Any]:
-    """Return what a proof file comes to, about an uploaded picture or about whichever it names."""
+    """Verify a proof file, against the uploaded image if there is one, and return the template values."""
     try:
         evidence = Evidence.decode(data)
         record = Record.decode(evidence.record.record)
@@ -63,7 +62,7 @@ def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[
 
 
 def _subject(record: Record, upload: Upload | None) -> Subject:
-    """Return the picture that the proof must be about. Of the registered file itself the bytes decide."""
+    """Return the hashes that the proof must match. For the registered file itself, the file hash is enough."""
     if upload is None:
         return Subject()
     if upload.file_hash == record.file_hash:

@@ -1,6 +1,6 @@
-"""Templates, the words in which they show values, and the static files.
+"""Sets up the explorer's Jinja templates, their formatting filters and the static files.
 
-Owns the Jinja environment: everything is escaped, and a name that a page forgot is an error, not a blank.
+All values are HTML-escaped, and an undefined template variable raises an error instead of rendering as blank.
 """
 
 from __future__ import annotations
@@ -27,30 +27,30 @@ YEAR_9999_MS: Final = 253_402_300_799_000
 
 
 def stage_label(stage: Mapping[str, Any]) -> str:
-    """Return the name of a stage as the API shows it; that of a model with its version."""
+    """Return a stage's display name, which for a model includes its version."""
     return model_label(stage["name"], stage["details"].get(VERSION_DETAIL))
 
 
 def when(time_ms: int) -> str:
-    """Return Unix milliseconds as a date and time in UTC."""
+    """Format Unix milliseconds as a date and time in UTC."""
     if not 0 <= time_ms <= YEAR_9999_MS:
         return f"{time_ms} ms"
     return datetime.fromtimestamp(time_ms / MILLISECONDS, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
 
 
 def iso(time_ms: int) -> str:
-    """Return Unix milliseconds as a machine reads it."""
+    """Format Unix milliseconds as an ISO 8601 timestamp in UTC."""
     moment = datetime.fromtimestamp(min(max(time_ms, 0), YEAR_9999_MS) / MILLISECONDS, UTC)
     return moment.isoformat(timespec="seconds")
 
 
 def count(number: float) -> str:
-    """Return a number with thin spaces between thousands."""
+    """Format a number with thin spaces between thousands."""
     return f"{number:,}".replace(",", "\u202f")
 
 
 def size(number: int) -> str:
-    """Return a byte count in the largest fitting unit."""
+    """Format a byte count in the largest unit that fits, such as `1.5 MiB`."""
     value = float(number)
     for unit in ("B", "KiB", "MiB", "GiB"):
         if value < 1024 or unit == "GiB":
@@ -60,7 +60,7 @@ def size(number: int) -> str:
 
 
 def ago(time_ms: int, now_ms: int) -> str:
-    """Return how long ago something was, in one unit."""
+    """Format the time elapsed since `time_ms` in a single unit, such as `3 min ago`."""
     seconds = max(now_ms - time_ms, 0) // MILLISECONDS
     for length, unit in ((86_400, "d"), (3_600, "h"), (60, "min")):
         if seconds >= length:
@@ -70,7 +70,7 @@ def ago(time_ms: int, now_ms: int) -> str:
 
 @cache
 def environment() -> Environment:
-    """Return the templates of this package."""
+    """Return the Jinja environment for the explorer's templates."""
     made = Environment(
         loader=FileSystemLoader(FOLDER / "templates"),
         autoescape=select_autoescape(default=True, default_for_string=True),
@@ -88,13 +88,13 @@ def environment() -> Environment:
 
 
 def render(template: str, **values: Any) -> str:
-    """Return a page."""
+    """Render an explorer template to HTML."""
     return environment().get_template(template).render(**values)
 
 
 @cache
 def static_files() -> MappingProxyType[str, tuple[str, bytes]]:
-    """Return every static file by name, with its media type."""
+    """Return the media type and content of every static file, by file name."""
     paths = sorted((FOLDER / "static").iterdir())
     return MappingProxyType(
         {path.name: (MEDIA_TYPES[path.suffix], path.read_bytes()) for path in paths if path.is_file()}
@@ -103,7 +103,7 @@ def static_files() -> MappingProxyType[str, tuple[str, bytes]]:
 
 @cache
 def static_version() -> str:
-    """Return a name for the present content of all static files, so that they can be cached for ever."""
+    """Return a short hash of all static files, which goes into their URLs so that they can be cached forever."""
     digest = hashlib.sha256()
     for name, (_, data) in static_files().items():
         digest.update(name.encode() + b"\0" + data)

@@ -1,8 +1,4 @@
-"""What people type into the search field: heights, names, and hashes as long or short as the pages show them.
-
-Owns the reading of the text and the places where it is looked for. Several things may begin with the same digits: then
-the page lists them.
-"""
+"""Resolves the text in the explorer's search field: a block height, a key's name, or a full or abbreviated hash."""
 
 from __future__ import annotations
 
@@ -22,7 +18,7 @@ from ..store.schema import Table
 FOUND_MAX: Final = 20
 DIGITS: Final = 64
 DIGITS_MIN: Final = 6
-"""Of a short hash."""
+"""Fewest hex digits that count as an abbreviated hash in a search."""
 
 _HEIGHT: Final = re.compile(r"#?\d{1,3}([ ,.'’\u00a0\u202f]?\d{3})*|#?\d{1,19}")
 _HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
@@ -30,21 +26,21 @@ _HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Found:
-    """Something that the text may mean."""
+    """One search result: a block, statement, image or account."""
 
     kind: str
-    """`block`, `statement`, `image` or `account`: the first part of its page's address."""
+    """The type of result, which is also its page's URL prefix: `block`, `statement`, `image` or `account`."""
     name: str
-    """A height, or 64 digits."""
+    """The result's identifier: a block height, or a hash or key of 64 hex digits."""
 
     @property
     def page(self) -> str:
-        """The address of its page, below the first one."""
+        """The URL of the result's page, relative to the site root."""
         return f"{self.kind}/{self.name}"
 
 
 async def find(context: ApiContext, text: str) -> list[Found]:
-    """Return what a text may mean, a height or a name alone before all else."""
+    """Return the search results for a text. A match as a height or name takes precedence over hash prefixes."""
     wanted = " ".join(text.split())
     if _HEIGHT.fullmatch(wanted):
         height = int(re.sub(r"\D", "", wanted))
@@ -64,14 +60,14 @@ async def find(context: ApiContext, text: str) -> list[Found]:
 
 
 def _named(snapshot: Snapshot, wanted: str) -> Iterator[Found]:
-    """Yield the keys of a name."""
+    """Yield the accounts whose name equals the search text, ignoring case."""
     for key, name in names_of(snapshot.chain, snapshot.state).items():
         if name.casefold() == wanted.casefold():
             yield Found(kind="account", name=key.hex())
 
 
 def _beginning(snapshot: Snapshot, digits: str) -> Iterator[Found]:
-    """Yield whatever has a hash that begins with these digits; of a file's hash, only whole ones are known."""
+    """Yield the blocks, statements, images and keys that start with these digits. File hashes must be complete."""
     chain, seen = snapshot.chain, set[bytes]()
     first = bytes.fromhex(digits.ljust(DIGITS, "0"))
     last = bytes.fromhex(digits.ljust(DIGITS, "f"))
@@ -94,7 +90,7 @@ def _beginning(snapshot: Snapshot, digits: str) -> Iterator[Found]:
 
 
 def _images(snapshot: Snapshot, first: bytes, last: bytes) -> Iterator[bytes]:
-    """Yield the pixel hashes between two values, once for each run that has them."""
+    """Yield the registered pixel hashes from `first` to `last`. A hash repeats if several index runs contain it."""
     reader = snapshot.chain.reader
     for run in whole_runs(reader, Table.PIXEL_RUNS):
         packed = pixel_hashes_from(reader, run, run, first, FOUND_MAX)

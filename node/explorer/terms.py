@@ -1,4 +1,4 @@
-"""The words of this field, explained in a sentence or two where a page uses them."""
+"""Defines the glossary that explorer pages show in pop-ups when a visitor clicks a technical term."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""Small copies of registered pictures, made by the node when a page shows them.
-
-Owns how large they are, where they are made, and how many are kept. They come from the node's own image folder, which
-takes only files of public batches whose hash is registered.
-"""
+"""Generates, caches and serves thumbnails of the registered images that this node stores."""
 
 from __future__ import annotations
 
@@ -25,36 +21,36 @@ from ..api.base.uploads import Uploads
 from ..api.handlers.context import CONTEXT, context_of
 
 SIDE_PIXELS: Final = 256
-"""A smaller picture keeps its size, so that faces of 32 pixels stay exactly what they are."""
+"""Longest side of a thumbnail. Smaller images are not scaled, so that 32-pixel faces stay exact."""
 
 EXACT_SIDE_PIXELS: Final = 64
-"""Up to here a thumbnail is a PNG; beyond, a JPEG takes a tenth of the bytes."""
+"""Thumbnails up to this side length are PNG. Larger ones are JPEG, which takes a tenth of the bytes."""
 
 JPEG_QUALITY: Final = 82
 KEPT_BYTES: Final = 16 << 20
 WAITING_MAX: Final = 200
-"""Thumbnails that wait to be made."""
+"""Most thumbnail requests waiting to be generated. Further requests get 503."""
 
 CACHE: Final = "private, max-age=3600"
-"""An operator may hide a picture, so nobody keeps one for long."""
+"""Cache-Control value for thumbnails. It is short-lived, because an operator may hide an image later."""
 
 
 @dataclass(frozen=True, slots=True)
 class Thumbnail:
-    """An encoded small picture."""
+    """An encoded thumbnail image and its media type."""
 
     data: bytes
     media_type: str
 
 
 def make_thumbnail(data: bytes) -> Thumbnail | None:
-    """Return a small copy without metadata; None when no picture can be made of the bytes."""
+    """Return a metadata-free thumbnail of an image file, or None if the file cannot be decoded."""
     pixels = decode_for_look(data)
     return None if pixels is None else small_copy(pixels)
 
 
 def small_copy(pixels: Pixels) -> Thumbnail:
-    """Encode decoded pixels, scaled down if they are many."""
+    """Encode pixels as a thumbnail, scaling them down to at most `SIDE_PIXELS` a side."""
     pixels = reduced(pixels, (4 * SIDE_PIXELS) ** 2)
     picture = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
     picture.thumbnail((SIDE_PIXELS, SIDE_PIXELS))
@@ -68,7 +64,7 @@ def small_copy(pixels: Pixels) -> Thumbnail:
 
 @dataclass(slots=True)
 class Thumbnails:
-    """Makes them one at a time in a thread of its own, and keeps those that were asked for last."""
+    """Generates thumbnails one at a time in a dedicated thread, and keeps them in an LRU cache."""
 
     kept_bytes: int = KEPT_BYTES
     _kept: dict[bytes, Thumbnail] = field(default_factory=dict)
@@ -77,18 +73,18 @@ class Thumbnails:
     _thread: ThreadPoolExecutor = field(default_factory=lambda: ThreadPoolExecutor(1, "thumbnails"))
     _making: asyncio.Lock = field(default_factory=asyncio.Lock)
     uploads: Uploads = field(default_factory=Uploads)
-    """Large images take turns with uploaded ones."""
+    """The limiter shared with uploads, so that only one large image is decoded at a time."""
 
     async def get(self, objects: ObjectFolder, digest: bytes) -> Thumbnail | None:
-        """Return the thumbnail of a held picture; None when it is not held.
+        """Return the thumbnail of a stored image by file hash, or None if the image is not available.
 
         Raises:
-            ApiProblem: 503 `busy` when too many wait.
+            ApiProblem: 503 `busy`, if too many requests are waiting.
         """
         loop = asyncio.get_running_loop()
         kept = self._kept.pop(digest, None)
         if kept is not None:
-            self._kept[digest] = kept  # the one that was asked for last is the last one
+            self._kept[digest] = kept  # mark as most recently used
             is_held = await loop.run_in_executor(None, objects.__contains__, digest)
             return kept if is_held else None
         if self._waiting >= WAITING_MAX:
@@ -124,13 +120,13 @@ class Thumbnails:
             self._size -= len(self._kept.pop(next(iter(self._kept))).data)
 
     def forget(self, digests: Collection[bytes]) -> None:
-        """Drop the thumbnails of files that were erased."""
+        """Remove the thumbnails of erased files from the cache."""
         for digest in digests:
             if (kept := self._kept.pop(digest, None)) is not None:
                 self._size -= len(kept.data)
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the thumbnail thread, cancelling queued work."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
 
@@ -138,7 +134,7 @@ THUMBNAILS: Final[web.AppKey[Thumbnails]] = web.AppKey("thumbnails", Thumbnails)
 
 
 async def thumbnail(request: web.Request) -> web.Response:
-    """Answer with the thumbnail of a picture by its file hash."""
+    """Handle `GET /thumbnail/{hash}`: return the thumbnail of an image by its file hash."""
     digest, objects = path_hash(request, "hash"), context_of(request).objects
     made = None if objects is None else await request.app[THUMBNAILS].get(objects, digest)
     if made is None:
@@ -147,7 +143,7 @@ async def thumbnail(request: web.Request) -> web.Response:
 
 
 def add_thumbnails(app: web.Application) -> None:
-    """Add the route, and end the thread with the server."""
+    """Add the thumbnail route to the application, and stop its thread when the server shuts down."""
     made = Thumbnails(uploads=app[CONTEXT].uploads)
     app[THUMBNAILS] = made
 

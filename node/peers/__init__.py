@@ -1,1 +1,5 @@
-"""Peers: connections, who is let in, whom to dial, and what they bring."""
+"""The node's peer-to-peer networking: dialing, admission control, bans and the open connections.
+
+`peering` builds the parts. `hub` connects them to the state machines of `node.protocol`, and `rules` has the
+policies that need no I/O.
+"""

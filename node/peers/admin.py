@@ -1,6 +1,6 @@
-"""What the operator does about peers while the node runs: name and forget them, ban and pardon them.
+"""Carries out the operator's commands to add, remove, ban and unban peers while the node runs.
 
-Owns the effects on open connections, and that what was done is on disk before it is acknowledged.
+Each command takes effect on the open connections and is saved to the store before it returns.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from .rules.entry import Endpoint
 
 
 class TooManyPeers(Exception):
-    """The operator named as many peers as a node takes."""
+    """The node already has the maximum number of manually added peers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedPeer:
-    """A peer that the operator named, in the configuration or while the node ran."""
+    """The status of a peer that the operator added manually, in the configuration or at run time."""
 
     endpoint: Endpoint
     connected: bool
     failures: int
-    """Tries that failed since the last one that did not."""
+    """Number of consecutive failed connection attempts."""
     last_success_ms: int
-    """Unix milliseconds; 0: never."""
+    """Time of the last successful connection in Unix milliseconds, or 0 if there has been none."""
 
 
 class PeerAdmin:
-    """Carries out what the operator wants done about peers."""
+    """The operator's interface for listing, adding, removing and banning peers."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class PeerAdmin:
         clock_ms: Callable[[], int],
         save: Callable[[], Awaitable[None]],
     ) -> None:
-        """`links` are the open connections, which `end` closes; `save` writes what is known, or raises StoreError."""
+        """`links` are the open connections, `end` closes one, and `save` stores the address book and bans."""
         self._door = door
         self._links = links
         self._end = end
@@ -56,21 +56,21 @@ class PeerAdmin:
 
     @property
     def address_counts(self) -> tuple[int, int]:
-        """How many addresses the node has heard of, and how many of them worked."""
+        """The number of addresses in the address book, and how many of them have been connected to."""
         new, tried = self._door.book.counts
         return new + tried, tried
 
     @property
     def counts(self) -> PeerCounts:
-        """What became of peers since the node started."""
+        """Counters of offences, bans, evictions and feeler connections since the node started."""
         return self._door.counts
 
     def connections(self) -> Counter[str]:
-        """Return how many connections there are of each kind: `inbound`, or why this node dialed."""
+        """Count the open connections by kind: `inbound`, or the `DialKind` of an outbound one."""
         return Counter(link.kind_name for link in self._links.values())
 
     def named(self) -> Sequence[NamedPeer]:
-        """Return the peers that the operator named."""
+        """Return the status of each peer that the operator added manually."""
         connected = {link.endpoint for link in self._links.values()}
         connected |= self._door.endpoints_of(link.node_key for link in self._links.values())
         return [
@@ -84,11 +84,11 @@ class PeerAdmin:
         ]
 
     async def add(self, host: str, port: int) -> bool:
-        """Name a peer: the node stays connected to it, now and after a restart; tell whether it is new as such.
+        """Add a manual peer that the node stays connected to, also after a restart. Return whether it is new.
 
         Raises:
-            TooManyPeers: as many are named already as a node takes.
-            StoreError: it could not be saved.
+            TooManyPeers: the limit on manual peers has been reached.
+            StoreError: the change could not be saved.
         """
         book = self._door.book
         most = book.policy.manual
@@ -99,9 +99,9 @@ class PeerAdmin:
         return is_new
 
     async def remove(self, host: str, port: int) -> bool:
-        """Forget a named peer and end the connection to an address; tell whether there was either.
+        """Remove a manual peer and disconnect from its address. Return whether there was a peer or a connection.
 
-        The address may be where the peer listens, or the one from which it connected.
+        The address may be the one that the peer listens on or the one that it connected from.
         """
         address = (host, port)
         was_named = self._door.book.remove_manual(host, port)
@@ -109,7 +109,7 @@ class PeerAdmin:
         for link in meant:
             self._end(link, Reason.DONE, "this node's operator ended the connection")
         for known in {address, *(link.endpoint for link in meant)}:
-            self._door.book.forget(*known)  # it would be dialed again at once, as any other
+            self._door.book.forget(*known)  # or the dialer would reconnect at once
         await self._save()
         return was_named or bool(meant)
 
@@ -118,7 +118,7 @@ class PeerAdmin:
         return self._door.bans.active(self._clock_ms())
 
     async def ban(self, pattern: PeerPattern, reason: str, seconds: int) -> Ban:
-        """Keep a node key, an address or a network out, and end its connections; raises StoreError."""
+        """Ban a node key, address or network and close its connections. Raises `StoreError` if saving fails."""
         ban = self._door.bans.ban(
             pattern, reason, now_ms=self._clock_ms(), ban_ms=seconds * 1_000, by_operator=True
         )
@@ -130,7 +130,7 @@ class PeerAdmin:
         return ban
 
     async def unban(self, pattern: PeerPattern) -> bool:
-        """End a ban; tell whether there was one. Raises StoreError."""
+        """Lift a ban, and return whether it existed. Raises `StoreError` if saving fails."""
         was_banned = self._door.bans.unban(pattern)
         await self._save()
         return was_banned

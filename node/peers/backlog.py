@@ -1,6 +1,6 @@
-"""Blocks and statements from peers that wait for the chain's thread.
+"""Queues the blocks and statements received from peers until the chain's thread can process them.
 
-Owns the queue and its bound in bytes: readers of peers wait while it is full.
+The queue is bounded in bytes. While it is full, the node stops reading from its peers.
 """
 
 from __future__ import annotations
@@ -13,40 +13,38 @@ from collections import OrderedDict
 from ..protocol.actions import BlockReady, PeerId, StatementReceived
 
 BACKLOG_BYTES_MAX = 32 * 2**20
-"""Bytes that wait, from which on no peer is read."""
+"""Size of the backlog above which the node stops reading from peers."""
 
 TAKE_BYTES_MAX = 16 * 2**20
-"""Bytes of blocks that are taken at a time, so that those that are in the store by then are not held for the others."""
+"""Most bytes of blocks taken from the backlog at once, so that stored blocks leave memory promptly."""
 
 STATEMENTS_TAKEN = 256
-"""Statements that are taken at a time, so that a block that comes next need not wait for all."""
+"""Most statements taken from the backlog at once, so that a new block does not wait behind them all."""
 
 GATHER_SECONDS = 0.1
-"""Fewer statements than that are taken at most this often."""
+"""Minimum interval between batches of statements that are smaller than `STATEMENTS_TAKEN`."""
 
 SOURCES_MAX = 4_096
-"""Blocks of which the sender is remembered until they are connected or refused."""
+"""Most blocks whose sending peer is remembered until they are connected or rejected."""
 
 
 class Backlog:
-    """The queue of what peers brought and the chain has not taken yet."""
+    """A bounded queue of blocks and statements from peers that the chain has not yet processed."""
 
     def __init__(self) -> None:
-        """Start empty."""
         self._blocks: list[tuple[BlockReady, int]] = []
-        """With the bytes of the body."""
+        """The queued blocks, each with the size of its body in bytes."""
         self._statements: list[StatementReceived] = []
         self._bytes = 0
         self._work = asyncio.Event()
         self._enough = asyncio.Event()
-        """A block waits, or so many statements that it is time to take them."""
+        """Set while a block or a full batch of statements is queued."""
         self._statements_at = 0.0
-        """When it is time to take statements, however few."""
+        """Monotonic time from which even a partial batch of statements may be taken."""
         self._room = asyncio.Event()
         self._sources: OrderedDict[bytes, PeerId] = OrderedDict()
 
     def add(self, item: BlockReady | StatementReceived) -> None:
-        """Queue one."""
         if isinstance(item, BlockReady):
             size = item.block.body.byte_count()
             self._blocks.append((item, size))
@@ -62,7 +60,7 @@ class Backlog:
         self._work.set()
 
     async def _gather(self) -> None:
-        """Wait a little for more when statements were taken just now: each time costs as much as many of them."""
+        """Wait briefly for a fuller batch of statements, because each batch has a high fixed cost."""
         if self._blocks:
             return
         with contextlib.suppress(TimeoutError):
@@ -70,7 +68,7 @@ class Backlog:
                 await self._enough.wait()
 
     async def take(self) -> tuple[list[BlockReady], list[StatementReceived]]:
-        """Wait for work; take the first blocks, up to `TAKE_BYTES_MAX`, and some statements."""
+        """Wait for work, then dequeue up to `TAKE_BYTES_MAX` of blocks and one batch of statements."""
         await self._work.wait()
         await self._gather()
         blocks, taken_bytes = list[BlockReady](), 0
@@ -93,11 +91,11 @@ class Backlog:
         return blocks, statements
 
     async def room(self) -> None:
-        """Wait until not too much waits."""
+        """Wait until the backlog is within its size limit."""
         while self._bytes > BACKLOG_BYTES_MAX:
             self._room.clear()
             await self._room.wait()
 
     def take_source(self, block_hash: bytes) -> PeerId | None:
-        """Return who completed a block, and forget it."""
+        """Return the peer that delivered a block, if known, and forget that association."""
         return self._sources.pop(block_hash, None)

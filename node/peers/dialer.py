@@ -1,7 +1,6 @@
-"""Keeping enough outbound connections: the I/O around `rules.outbound`.
+"""Opens outbound connections and records the results in the address book.
 
-Owns connection attempts and their outcomes. Whom to try next is the plan's choice; what a connection
-carries is the hub's business.
+`rules.outbound` chooses the addresses, and `hub` serves each connection once it is established.
 """
 
 from __future__ import annotations
@@ -27,27 +26,26 @@ from .rules.outbound import Dial, DialKind, Outbound, OutboundPlan
 POLL_SECONDS = 0.25
 
 FRUITLESS_LOOKS = 4
-"""Times in a row that nothing was found to dial, after which the address book is looked through less often..."""
+"""Number of consecutive searches that find nothing to dial, after which the dialer searches less often."""
 
 QUIET_SECONDS = 2.0
-"""...than this, unless connections or addresses come or go: in a small network everybody is connected already."""
+"""Interval between address book searches while nothing changes, as in a small, fully connected network."""
 
 STEADY_SECONDS = 10.0
-"""A connection that ends sooner counts as a failed try, so that a peer which refuses is left alone for longer."""
+"""A connection that ends sooner counts as a failure, so that the dialer backs off from peers that reject it."""
 
 _log = logging.getLogger(__name__)
 
 
 class WrongNetworkPeers(Exception):
-    """Every peer that the operator named belongs to another network, and no other peer is known."""
+    """Every configured peer belongs to another network, and no other peer is known."""
 
     def __init__(self, refusals: Sequence[WireError]) -> None:
-        """Keep the first refusal's words."""
         super().__init__(refusals)
         self.refusals = tuple(refusals)
 
     def diagnostics(self) -> str:
-        """Return one line with expected, got and what to do."""
+        """Return a one-line explanation for the operator, with the remedy."""
         return (
             f"none of the {len(self.refusals)} peers of --peers is of this network: {self.refusals[0].message}; "
             "name peers of this network, or start with --genesis of theirs"
@@ -55,7 +53,7 @@ class WrongNetworkPeers(Exception):
 
 
 class Dialer:
-    """Opens connections until there are enough. `run` works until it is cancelled."""
+    """Keeps the node's outbound connection slots filled. `run` works until it is cancelled."""
 
     def __init__(
         self,
@@ -68,7 +66,7 @@ class Dialer:
         manual: Sequence[Endpoint],
         clock_ms: Callable[[], int],
     ) -> None:
-        """Dial what the plan says; ``manual`` are the addresses of the configuration."""
+        """`plan` chooses the addresses to dial; `manual` lists the peers in the configuration."""
         self._plan = plan
         self._door = door
         self._book = door.book
@@ -80,19 +78,19 @@ class Dialer:
         self._busy: dict[peer_entry.Endpoint, DialKind] = {}
         self._own: set[peer_entry.Endpoint] = set()
         self._sight: object = None
-        """What was connected, being dialed and known at the last look."""
+        """The connections, pending attempts and address count at the last search, used to detect changes."""
         self._looks = 0
-        """Since then."""
+        """Number of address book searches since the connections or addresses last changed."""
         self._look_at = 0.0
         self._first_outcomes: dict[peer_entry.Endpoint, WireError | None] = {}
-        """How the first try of each of the operator's addresses ended."""
+        """The result of the first attempt to reach each configured peer: its error, or None on success."""
 
     async def run(self) -> None:
-        """Connect, and connect again, as the plan says.
+        """Dial and redial the addresses that the plan chooses, until cancelled.
 
         Raises:
-            WrongNetworkPeers: at the first try, all of the operator's peers turned out to be strangers, and nobody
-                else was ever reached.
+            WrongNetworkPeers: every configured peer is on another network, and no other peer was ever
+                reached.
         """
         for host, port in self._manual:
             self._book.add_manual(host, port, lasting=False)
@@ -102,12 +100,12 @@ class Dialer:
                     while self._is_worth_a_look() and (dial := self._next()) is not None:
                         self._busy[dial.endpoint] = dial.kind
                         attempts.create_task(self._dial(dial), name="dial {}:{}".format(*dial.endpoint))
-                except Exception:  # noqa: BLE001 - nothing that peers told may end the dialing
+                except Exception:  # noqa: BLE001 - bad data from peers must not stop the dialer
                     _log.exception("a fault of this node in choosing whom to dial")
                 await asyncio.sleep(POLL_SECONDS)
 
     def _is_worth_a_look(self) -> bool:
-        """Tell whether something to dial may be found now that was not there at the last looks; counts this one."""
+        """Return whether to search the address book now, and count the search. Backs off while nothing changes."""
         now = time.monotonic()
         sight = tuple(self._hub.links), tuple(self._busy), len(self._book)
         if sight != self._sight:
@@ -146,7 +144,7 @@ class Dialer:
         return dial
 
     async def _dial(self, dial: Dial) -> None:
-        """Connect and serve. Whatever a peer does, only this attempt ends."""
+        """Connect to an address and serve the connection. A peer's failure ends only this attempt."""
         host, port = dial.endpoint
         self._book.on_tried(host, port, self._clock_ms())
         started = time.monotonic()
@@ -158,7 +156,7 @@ class Dialer:
         except WireError as error:
             self._on_failure(dial, error)
             return
-        except Exception:  # noqa: BLE001 - an address that nobody thought of must not end the dialing
+        except Exception:  # noqa: BLE001 - an odd address must not stop the dialer
             _log.exception("a fault of this node in dialing %s:%d", host, port)
             self._book.on_failure(host, port)
             return
@@ -177,7 +175,7 @@ class Dialer:
         await self._serve(dial, connection, before)
 
     def _local_for(self, dial: Dial) -> LocalNode:
-        """Return what this node tells about itself: over connections for blocks alone, not where it listens."""
+        """Return this node's handshake details for a dial. Block-relay connections omit the listening port."""
         if dial.kind.is_block_relay:
             return replace(
                 self._local, services=Service.BODIES, listen_port=0, avoids=self._hub.is_connected_to
@@ -187,7 +185,7 @@ class Dialer:
         return self._local
 
     def _on_connected_already(self, dial: Dial) -> None:
-        """The address works, and the connection that there is to its node is worth more than this one."""
+        """Record a success for an address whose node is already connected; the existing connection is kept."""
         self._door.counts.feelers_worked += dial.kind is DialKind.FEELER
         self._book.on_success(*dial.endpoint, self._clock_ms())
 
@@ -196,7 +194,7 @@ class Dialer:
         try:
             async with connection:
                 await self._hub.serve(connection, dial.endpoint, dial.kind)
-        except Exception:  # noqa: BLE001 - see above
+        except Exception:  # noqa: BLE001 - one connection must not stop the dialer
             _log.exception("a fault of this node in dealing with %s:%d", *dial.endpoint)
         if time.monotonic() - served < STEADY_SECONDS:
             self._book.on_failure(*dial.endpoint, before=failures_before, is_online=bool(self._hub.links))

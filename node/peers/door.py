@@ -1,7 +1,7 @@
-"""Who is let in, who has to go for whom, and what misbehaviour costs: the operator's lists, bans and places.
+"""Admission control for peers: applies allow and deny lists, bans, and the limit on inbound connections.
 
-Owns the decisions about a peer's connection as such, from address and node key. What a connection carries is the hub's
-business; the rules themselves are those of `rules.bans` and `rules.eviction`.
+Decisions depend on a peer's address and node key. The policies are in `rules.bans` and `rules.eviction`, and
+`hub` handles the traffic of admitted peers.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from .rules.entry import Endpoint
 from .rules.eviction import InboundPeer, choose_to_evict
 
 KEYS_MAX: Final = 1_024
-"""Addresses whose node key is remembered."""
+"""Most addresses for which the node key seen there is remembered."""
 
 _log = logging.getLogger(__name__)
 
 Refusal = tuple[Reason, str]
-"""Why a connection is not served, and a line of text."""
+"""The reason code and the explanation sent to a peer whose connection is rejected."""
 
 
 class PeerDoor:
-    """Decides which connections are let in, kept and ended."""
+    """Decides which peers may connect, which are evicted, and which are banned."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class PeerDoor:
         allow: Sequence[PeerPattern] = (),
         deny: Sequence[PeerPattern] = (),
     ) -> None:
-        """`allow`, when not empty, are the only peers to talk to, and they are never evicted; `deny` go first."""
+        """If `allow` is not empty, only those peers are admitted, and they are never evicted. `deny` overrides it."""
         self.book = book
         self.bans = bans
         self.max_inbound = max_inbound
@@ -55,12 +55,12 @@ class PeerDoor:
         self._deny = tuple(deny)
         self._keys: OrderedDict[Endpoint, bytes] = OrderedDict()
         self.on_ban: Callable[[], None] = lambda: None
-        """Called after an offence made a ban."""
+        """Callback that is called when a peer is banned for misbehaviour."""
 
     # Node keys of addresses.
 
     def note_key(self, endpoint: Endpoint, node_key: bytes) -> None:
-        """Remember which node answered at an address."""
+        """Remember the key of the node that answered at an address."""
         self._keys[endpoint] = node_key
         self._keys.move_to_end(endpoint)
         while len(self._keys) > KEYS_MAX:
@@ -71,12 +71,12 @@ class PeerDoor:
         wanted = set(node_keys)
         return {endpoint for endpoint, key in self._keys.items() if key in wanted}
 
-    # The lists.
+    # Allow list, deny list and bans.
 
     def admits_host(self, host: str) -> bool:
-        """Tell whether an address may connect, as far as that can be said before its node key is known."""
+        """Return whether a host passes the lists and bans, as far as can be known before the handshake."""
         if canonical_host(host) is None:
-            return True  # a name: what it stands for is seen when it is connected
+            return True  # a DNS name; its address is checked after connecting
         if any(item.matches(host) for item in self._deny):
             return False
         only_networks = self._allow and all(item.network is not None for item in self._allow)
@@ -85,7 +85,7 @@ class PeerDoor:
         return self.bans.find(host, None, self._clock_ms()) is None
 
     def may_dial(self, endpoint: Endpoint) -> bool:
-        """Tell whether an address is worth a try, by its host and by the node that answered there last."""
+        """Return whether an address may be dialed, given its host and the node key last seen there."""
         host, key = endpoint[0], self._keys.get(endpoint)
         if not self.admits_host(host):
             return False
@@ -93,7 +93,7 @@ class PeerDoor:
         return ban is None or (not ban.by_operator and self.book.is_manual(endpoint))
 
     def refusal(self, connection: Connection, dialed: Endpoint | None) -> Refusal | None:
-        """Return why the lists keep a proven peer out, if they do."""
+        """Return why the lists or bans reject an authenticated peer, or None if it is admitted."""
         host, key = connection.remote[0], connection.peer.node_key
         if not self._is_admitted(host, key):
             return Reason.BANNED, "this node's operator does not talk to this peer"
@@ -111,19 +111,19 @@ class PeerDoor:
         return any(item.matches(host, node_key) for item in self._allow)
 
     def is_named(self, dialed: Endpoint | None, node_key: bytes) -> bool:
-        """Tell whether a peer is one that the operator named: by the address dialed, or the node behind one."""
+        """Return whether the operator added this peer manually, judging by the dialed address or its node key."""
         if dialed is not None and self.book.is_manual(dialed):
             return True
         return any(key == node_key and self.book.is_manual(endpoint) for endpoint, key in self._keys.items())
 
-    # Places.
+    # Eviction.
 
     def is_protected(self, host: str, node_key: bytes, dialed: Endpoint | None = None) -> bool:
-        """Tell whether a peer never has to go for another one."""
+        """Return whether a peer is exempt from eviction because it is a manual peer or on the allow list."""
         return self.is_named(dialed, node_key) or self._is_allowed(host, node_key)
 
     def choose_victim(self, links: Iterable[PeerLink]) -> PeerLink | None:
-        """Return the inbound connection that makes room for a newcomer; None when all are protected."""
+        """Return the inbound connection to evict for a new peer, or None if all are protected."""
         now_ms = self._clock_ms()
         candidates = {link.id: link for link in links if link.dialed is None and not link.is_ended}
         peers = [
@@ -145,12 +145,12 @@ class PeerDoor:
     # Misbehaviour.
 
     def on_refused(self, remote: tuple[str, int], error: HandshakeError) -> None:
-        """A stranger broke the protocol before it proved who it is: its address is all there is to remember."""
+        """Discourage an address that broke the protocol during the handshake, before its node key was known."""
         if error.misbehaviour:
             self.bans.discourage(remote[0], self._clock_ms() + PROTOCOL_BAN_SECONDS * 1_000)
 
     def on_offence(self, link: PeerLink, reason: str, detail: str) -> None:
-        """A peer broke a rule; one that the operator named is disconnected and not banned."""
+        """Log and score a peer's misbehaviour, and ban it if the score is high enough. Manual peers are never banned."""
         host = link.connection.remote[0]
         _log.warning("peer %s:%d misbehaved: %s: %s", *link.connection.remote, reason, detail)
         self.counts.offences[reason] += 1

@@ -1,8 +1,8 @@
-"""Shows keys that said two things in one place to the operator, and finds the statements that show it.
+"""Feeds blocks and statements to the equivocation detector, and reports its findings to the operator.
 
-Owns the log and the event of each, and the checking of signatures that nobody else checks: those of statements that the
-mempool refused because their place was taken, and of blocks that lost against another one. What counts is
-`protocol.equivocation`'s to say. Used on the event loop's thread; signatures are checked in another one.
+`protocol.equivocation` defines what counts as equivocation. This module also verifies signatures that would
+otherwise go unchecked: those of statements rejected for a used sequence number, and of statements in stale
+blocks. It runs on the event loop and verifies signatures in a worker thread.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from ..mempool import Drop, Mempool, MempoolRefusal, SequenceTaken, Submission
 from ..protocol.equivocation import Equivocation, Equivocations
 
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken"})
-"""Reasons of drops and refusals that say no more than that another statement has the place."""
+"""Rejection codes which mean only that another statement already has the same sequence number."""
 
 _log = logging.getLogger(__name__)
 
 
 class EquivocationWatch:
-    """Tells the operator which keys said two things in one place."""
+    """Watches the chain and mempool for keys that sign conflicting blocks or statements, and logs them."""
 
     def __init__(
         self,
@@ -38,10 +38,10 @@ class EquivocationWatch:
         found: Equivocations,
         now_ms: Callable[[], int],
     ) -> None:
-        """Keep what is found in `found`, which others may fill, too."""
+        """Record equivocations in `found`, which is shared with the synchroniser."""
         self.found = found
         self.tell: Callable[[Equivocation], None] = lambda _found: None
-        """Told of each place, once."""
+        """Callback that is called once for each new equivocation."""
         self._chain = chain
         self._pool = pool
         self._now_ms = now_ms
@@ -52,23 +52,23 @@ class EquivocationWatch:
         return self._chain.tree.tip.height + 1
 
     def on_block(self, block_hash: bytes) -> None:
-        """Look at a block of this node's own miner."""
+        """Check a block mined by this node for equivocation."""
         node = self._chain.tree.get(block_hash)
         if node is not None:
             self.found.on_header(node, self._now_ms())
 
     def on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
-        """Look at the statements of blocks that left or entered the chain."""
+        """Check the statements of connected and disconnected blocks, and forget those dropped as invalid."""
         for block in (*whole(update.disconnected), *whole(update.connected)):
             self._take(block.body.statements, block.header.height)
         self.found.forget((drop.author, drop.sequence, drop.id) for drop in drops if drop.code not in TAKEN)
 
     def on_admitted(self, statements: Iterable[Statement]) -> None:
-        """Look at statements that are new in the mempool."""
+        """Check statements that have just entered the mempool for equivocation."""
         self._take(statements, self._next_height)
 
     async def on_submitted(self, answers: Iterable[Submission]) -> None:
-        """Look at what came by the API."""
+        """Check statements submitted through the HTTP API for equivocation."""
         found = list(answers)
         self.on_admitted(item.statement for item in found if item.queued and not item.known)
         await self.on_refused((item.statement, item.refusal) for item in found if item.refusal is not None)
@@ -76,7 +76,7 @@ class EquivocationWatch:
     async def on_refused(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
     ) -> list[Statement]:
-        """Look at statements that the mempool refused; return those that their author did not sign."""
+        """Check rejected statements for equivocation, and return the suspects whose signatures are forged."""
         suspects = []
         for statement, error in refused:
             if error.code not in TAKEN:
@@ -89,7 +89,7 @@ class EquivocationWatch:
         return await self._check(suspects, self._next_height)
 
     async def on_stale(self, blocks: Iterable[Block]) -> None:
-        """Look at whole blocks that came and did not enter the chain: nobody checked their signatures."""
+        """Check the statements of stale blocks for equivocation, verifying their signatures first."""
         for block in blocks:
             node = self._chain.tree.get(block.hash)
             if node is None or not node.linked or self._chain.tree.is_active(node):
@@ -98,7 +98,7 @@ class EquivocationWatch:
             await self._check(fresh, block.header.height)
 
     async def _check(self, statements: Sequence[Statement], height: int) -> list[Statement]:
-        """Take the statements whose signature verifies; return the others."""
+        """Pass the validly signed statements to the equivocation detector, and return the others."""
         if not statements:
             return []
         network_id = self._chain.network_id

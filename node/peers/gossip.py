@@ -1,7 +1,7 @@
-"""Addresses and clocks between this node and its peers.
+"""Exchanges peer addresses and clock readings with connected peers.
 
-Owns what is said of addresses on each connection: the question and its answer, this node's own address, and new
-addresses that are passed on. What is believed and kept is the address book's decision.
+The node asks each outbound peer for addresses, answers each inbound peer once, advertises its own address,
+and forwards newly learned ones to a few peers. The address book decides which addresses to keep.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .rules.entry import Endpoint
 from .rules.gossip import relay_targets
 
 CLOCK_SAY_MS: Final = 600_000
-"""The operator is told of a wrong clock this often."""
+"""Minimum interval between log warnings that this node's clock is wrong."""
 
 _CLOCK_VERSION: Final = BY_TYPE[Clock].since
 _SHARING_VERSION: Final = BY_TYPE[ShareAddresses].since
@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 
 class AddressGossip:
-    """Exchanges addresses and clocks with peers. Every `on_` returns what is to be sent."""
+    """Exchanges addresses and clock readings with peers. Each `on_*` method returns the messages to send."""
 
     def __init__(
         self,
@@ -41,7 +41,7 @@ class AddressGossip:
         clock_ms: Callable[[], int],
         own_address: Endpoint | None,
     ) -> None:
-        """`own_address`: a numeric address at which others reach this node, when the operator said one."""
+        """`own_address` is the numeric address at which peers can reach this node, if one is configured."""
         self._book = book
         self._clocks = clocks
         self._links = links
@@ -50,7 +50,10 @@ class AddressGossip:
         self._said_ms: int | None = None
 
     def on_connected(self, link: PeerLink) -> Sequence[Action]:
-        """Say the time and this node's address; ask a peer that this node chose for addresses; note where it listens."""
+        """Send a new peer the time and this node's address.
+
+        An outbound peer is asked for addresses. For an inbound peer, its listening address is recorded.
+        """
         actions: list[Action] = []
         if link.connection.peer.version >= _CLOCK_VERSION:
             actions.append(Send(link.id, Clock(time_ms=self._clock_ms())))
@@ -68,12 +71,12 @@ class AddressGossip:
             return []
         host, port = self._own_address
         if not may_tell(link.connection.remote[0], host):
-            return []  # he is further away than this address reaches
+            return []  # this address is not routable from the peer
         address = Address(host=host, port=port, last_seen_ms=self._clock_ms())
         return [Send(link.id, ShareAddresses(addresses=(address,)))]
 
     def _note_listener(self, link: PeerLink) -> Sequence[Action]:
-        """Remember where an inbound peer says that it listens, and pass it on when it is new."""
+        """Add an inbound peer's claimed listening address to the address book, and forward it if it is new."""
         port = link.connection.peer.listen_port
         if not port:
             return []
@@ -83,7 +86,7 @@ class AddressGossip:
         return self._pass_on(added, link)
 
     def on_get_addresses(self, link: PeerLink, _message: GetAddresses) -> Sequence[Action]:
-        """Answer a peer that connected to this node, once; a later answer is empty, so that none can collect them."""
+        """Answer only an inbound peer's first `GetAddresses`, so that the address book cannot be harvested."""
         if link.dialed is not None or link.has_addresses or link.blocks_only:
             return [Send(link.id, Addresses(addresses=()))]
         link.has_addresses = True
@@ -91,17 +94,17 @@ class AddressGossip:
         return [Send(link.id, Addresses(addresses=answer))]
 
     def on_addresses(self, link: PeerLink, message: Addresses) -> Sequence[Action]:
-        """Take the answer to a question."""
+        """Add the addresses that a peer sent in reply to `GetAddresses` to the address book."""
         if not link.blocks_only:
             self._hear(link, message.addresses)
         return []
 
     def on_share_addresses(self, link: PeerLink, message: ShareAddresses) -> Sequence[Action]:
-        """Take addresses that nobody asked for, and pass on those that are new."""
+        """Add unsolicited addresses to the address book, and forward the new ones."""
         return [] if link.blocks_only else self._pass_on(self._hear(link, message.addresses), link)
 
     def on_clock(self, link: PeerLink, message: Clock) -> Sequence[Action]:
-        """Compare a peer's clock with this node's, if this node chose the peer."""
+        """Compare an outbound peer's clock with this node's, and log a warning if the local clock seems wrong."""
         if link.dialed is None:
             return []
         now_ms = self._clock_ms()

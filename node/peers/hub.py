@@ -1,8 +1,8 @@
-"""Connections and the protocol machines between them.
+"""Serves the open peer connections and drives the protocol state machines.
 
-Owns the open connections, hands their messages on (`inbox`), and carries out the actions that come
-back. Who is let in is decided by `door`, whom to dial by `dialer`, and what becomes of blocks and statements
-by `work`.
+For each connection, the hub reads messages, dispatches them through `inbox`, and carries out the returned
+actions. `door` decides which peers are admitted, `dialer` opens outbound connections, and `work` passes
+received blocks and statements to the chain and the mempool.
 """
 
 from __future__ import annotations
@@ -43,19 +43,19 @@ from .work import HubWork
 DETAIL_CHARACTERS_MAX = 200
 
 ASKED_WHEN_FULL = 64
-"""Statements that peers are asked for at a time when the mempool is full: a few may displace others."""
+"""Number of statements still requested at a time when the mempool is full, since they may displace others."""
 
 PROBE_SECONDS = 5.0
-"""Within which a peer says something on a connection that is in the way of another one of its own."""
+"""Time within which an existing connection must show life after the same peer opens a duplicate."""
 
 SMALL_BYTES = 64 * 2**10
-"""Up to this waits for most peers at most times; what waits for all together is looked at when one has more."""
+"""The total of all peers' send queues is checked only when one queue exceeds this size."""
 
 _log = logging.getLogger(__name__)
 
 
 class PeerHub:
-    """The open connections, and the protocol machines that they serve. `run` works until it is cancelled."""
+    """Connects the open peer connections to the protocol state machines. `run` works until it is cancelled."""
 
     def __init__(
         self,
@@ -67,9 +67,10 @@ class PeerHub:
         own_address: Endpoint | None = None,
         folders: ImageFolders | None = None,
     ) -> None:
-        """Gossip about the runner's chain.
+        """Create the protocol state machines for the runner's chain.
 
-        `own_key`: this node's identity. `own_address`: where others reach it, if known. `folders`: of images to share.
+        `own_key` is this node's public key, `own_address` its reachable address if known, and `folders` the
+        image files to share.
         """
         self._runner = runner
         self._door = door
@@ -119,34 +120,34 @@ class PeerHub:
         self._closing: set[asyncio.Task[None]] = set()
 
     def _room(self) -> int:
-        """Return how many statements of peers the mempool may be brought at present."""
+        """Return how many statements may currently be on their way from peers to the mempool."""
         pool = self._runner.mempool.pool
         return max(ASKED_WHEN_FULL, pool.limits.statements - len(pool))
 
     def find_statement(self, leaf: bytes) -> Statement | None:
-        """Return a statement from the mempool, the latest blocks or the administrators' votes."""
+        """Find a statement by leaf hash in the mempool, the latest blocks or the administrators' votes."""
         return self._runner.intake.find(leaf) or self._recent.get(leaf) or self._runner.chain.votes.get(leaf)
 
     def _waits(self, leaf: bytes) -> bool:
-        """Tell whether peers are still to hear of a statement: a block brings what the mempool has no more."""
+        """Return whether a statement is still unconfirmed, and so worth announcing to peers."""
         return leaf in self._runner.mempool.pool or self._runner.chain.votes.get(leaf) is not None
 
     async def run(self) -> None:
-        """Take in what peers bring, tick the machines, and fetch images."""
+        """Process received blocks and statements, run the protocol timers, and fetch images, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.work.run(), name="peer hub")
             tasks.create_task(self.images.run(), name="images")
 
     async def submit_block(self, block: Block) -> ChainUpdate:
-        """Take a block that this node mined; see `HubWork.submit_blocks`."""
+        """Connect and announce a block that this node mined; see `HubWork.submit_blocks`."""
         return await self.work.submit_block(block)
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
-        """The same for several, each on the one before."""
+        """Connect and announce consecutive blocks that this node mined; see `HubWork.submit_blocks`."""
         return await self.work.submit_blocks(blocks)
 
     def announce_statements(self, statements: Iterable[Statement]) -> None:
-        """Tell peers of statements that are new in the mempool."""
+        """Announce statements that are new in the mempool to peers."""
         self.work.announce_statements(statements)
 
     # Connections.
@@ -157,10 +158,10 @@ class PeerHub:
         dialed: Endpoint | None = None,
         kind: DialKind = DialKind.OUTBOUND,
     ) -> None:
-        """Run one connection until it ends; of two to the same node one stays.
+        """Serve one connection until it ends. Only one connection to each node is kept.
 
-        `dialed` and `kind` tell where and why this node connected; None when the peer did. A fault of this node in
-        dealing with a peer ends that connection and nothing else.
+        `dialed` and `kind` say where and why this node connected; `dialed` is None for an inbound connection.
+        An internal error closes only this connection.
         """
         refusal = self._refusal(connection, dialed)
         if refusal is not None:
@@ -184,7 +185,7 @@ class PeerHub:
             self._forget(link)
 
     def _refusal(self, connection: Connection, dialed: Endpoint | None) -> Refusal | None:
-        """Return why a connection is not served, if so."""
+        """Return why a new connection must be rejected, or None if it may be served."""
         if self._stopping:
             return Reason.SHUTDOWN, "this node is stopping"
         refusal = self._door.refusal(connection, dialed)
@@ -197,11 +198,10 @@ class PeerHub:
         return None
 
     def is_connected_to(self, node_key: bytes) -> bool:
-        """Tell whether there is a connection to a node."""
         return self._link_of(node_key) is not None
 
     def _probe(self, link: PeerLink) -> None:
-        """Find out whether a connection is alive: its peer opened another one, so perhaps it lost this one."""
+        """Check whether a connection is still alive, since its peer has opened a second one."""
         if link.probe is None or link.probe.done():
             name = f"peer {link.id} probe"
             link.probe = asyncio.create_task(link.connection.probe(PROBE_SECONDS), name=name)
@@ -210,7 +210,7 @@ class PeerHub:
         return next((link for link in self.links.values() if link.node_key == node_key), None)
 
     def _keeps_newer(self, connection: Connection, older: PeerLink) -> bool:
-        """Tell whether a connection replaces an older one to the same node."""
+        """Return whether a new connection should replace an older one to the same node."""
         peer = connection.peer.node_key
         opener, other = (peer, self._own_key) if connection.inbound else (self._own_key, peer)
         return newer_stays(
@@ -221,12 +221,12 @@ class PeerHub:
         )
 
     def make_room(self, newcomer: Connection) -> bool:
-        """Tell whether a proven inbound connection gets a place although all are taken; then another one ends."""
+        """Return whether to accept an inbound peer although all slots are taken, evicting another if necessary."""
         if self._refusal(newcomer, None) is not None:
-            return True  # `serve` says why it has to go
+            return True  # `serve` rejects it and sends the reason
         inbound = [link for link in self.links.values() if link.dialed is None and not link.is_ended]
         if len(inbound) < self._door.max_inbound:
-            return True  # those that ended are still being closed
+            return True  # some slots belong to connections that are closing
         victim = self._door.choose_victim(inbound)
         if victim is None:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
@@ -266,7 +266,7 @@ class PeerHub:
             await asyncio.wait((writer,))
 
     def _on_writer_done(self, link: PeerLink, writer: asyncio.Task[None]) -> None:
-        """A message that cannot be sent is a fault of this node; the peer must not wait for it for ever."""
+        """Close the connection if its writer task crashed, so that the peer does not wait forever."""
         if not writer.cancelled() and (error := writer.exception()) is not None:
             _log.error("a fault of this node in sending to %s:%d", *link.connection.remote, exc_info=error)
             self.end(link, Reason.DONE, "this node failed to send a message")
@@ -279,7 +279,7 @@ class PeerHub:
             self.perform(self.images.on_disconnected(link.id))
 
     async def close(self) -> None:
-        """Say goodbye to every peer; later connections are refused."""
+        """Close all connections with a shutdown notice, and reject any later ones."""
         self._stopping = True
         for link in list(self.links.values()):
             self.end(link, Reason.SHUTDOWN, "this node is stopping")
@@ -287,7 +287,7 @@ class PeerHub:
             await asyncio.wait(tuple(self._closing))
 
     def perform(self, actions: Iterable[Action]) -> None:
-        """Carry out what a machine asked for."""
+        """Carry out the actions that a protocol state machine returned."""
         for action in actions:
             link = self.links.get(action.peer)
             match action:
@@ -311,7 +311,7 @@ class PeerHub:
             self._keep_within_total()
 
     def _keep_within_total(self) -> None:
-        """Give up whoever lets most wait, until the bytes that wait for all peers are within their bound."""
+        """Drop the peers with the largest send queues until the total is within `SEND_TOTAL_BYTES`."""
         waiting = {link: link.waiting_bytes for link in self.links.values()}
         total = sum(waiting.values())
         while total > SEND_TOTAL_BYTES:
@@ -324,7 +324,7 @@ class PeerHub:
             link.give_up()
 
     def end(self, link: PeerLink, reason: str, detail: str) -> None:
-        """Close a connection in the background; its `serve` sees the end."""
+        """Close a connection in the background, which makes its `serve` call return."""
         link.end()
         detail = detail[:DETAIL_CHARACTERS_MAX]
         task = asyncio.create_task(link.connection.close(reason, detail), name=f"peer {link.id} close")

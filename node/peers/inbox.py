@@ -1,6 +1,6 @@
-"""What the messages of peers are for: each goes to the machine that takes its type.
+"""Dispatches each message from a peer to the state machine that handles its type, and returns the actions.
 
-Owns the table of message types. It changes no chain and keeps no connection: what the machines want done is returned.
+Slow steps, such as reading the store or verifying many signatures, are kept off the event loop.
 """
 
 from __future__ import annotations
@@ -45,22 +45,22 @@ from .gossip import AddressGossip
 from .link import PeerLink
 
 HEADERS_CHECKED_ON_LOOP = 8
-"""Seals of longer header messages are verified in a thread."""
+"""Most header signatures verified on the event loop. Larger messages are verified in a thread."""
 
 HEADERS_READ_ON_LOOP = 64
-"""More headers are read for a peer in a thread."""
+"""Most headers read from the store on the event loop. Larger replies are read in a thread."""
 
 STATEMENTS_READ_IN_A_TURN = 64
-"""Statements that are decoded at a time: some 4 ms."""
+"""Most statements decoded before yielding to the event loop: about 4 ms of work."""
 
 STATEMENT_BYTES_READ_IN_A_TURN = 256 * 2**10
-"""The same, for large ones; one more may come on top."""
+"""Bytes of statements after which decoding yields to the event loop. The last one may exceed the limit."""
 
 _log = logging.getLogger(__name__)
 
 
 class Inbox:
-    """Hands each message of a peer to the machine that takes its type."""
+    """Dispatches each message from a peer to the state machine that handles its type."""
 
     def __init__(
         self,
@@ -73,7 +73,7 @@ class Inbox:
         clock_ms: Callable[[], int],
         images: ImageExchange | None = None,
     ) -> None:
-        """`links`: the open connections, of which a peer's may end while one of its messages is dealt with."""
+        """`links` is the live table of connections; a peer may leave it while its message is being handled."""
         self._chain = chain
         self._sync = sync
         self._relay = relay
@@ -82,10 +82,10 @@ class Inbox:
         self._links = links
         self._clock_ms = clock_ms
         self._reading = asyncio.Lock()
-        """Of whoever reads many headers."""
+        """Lock that allows only one large read of headers at a time."""
 
     async def take(self, link: PeerLink, message: Message) -> Sequence[Action]:
-        """Hand one message to the machine that it is for; return what that wants done."""
+        """Dispatch one message from a peer, and return the resulting actions."""
         if link.id not in self._links:
             return ()
         if isinstance(message, Headers):
@@ -104,16 +104,14 @@ class Inbox:
     # Blocks.
 
     def on_status(self, link: PeerLink, message: Status) -> Sequence[Action]:
-        """Take a Status."""
         link.claimed_height = message.height
         return self._sync.on_status(link.id, message, time.monotonic())
 
     def on_send_announcements(self, link: PeerLink, message: SendAnnouncements) -> Sequence[Action]:
-        """Take a SendAnnouncements."""
         return self._sync.on_send_announcements(link.id, message)
 
     async def _on_get_headers(self, peer: PeerId, message: GetHeaders) -> Sequence[Action]:
-        """Serve headers; many are read in a thread, one answer at a time, since each takes a while."""
+        """Answer `GetHeaders`. Large replies are slow to read, so they are read in a thread, one at a time."""
         nodes = self._sync.headers.wanted(message)
         if len(nodes) <= HEADERS_READ_ON_LOOP:
             return self._sync.on_get_headers(peer, message)
@@ -122,7 +120,7 @@ class Inbox:
         return [Send(peer, Headers(sealed_headers=headers))] if peer in self._links else []
 
     async def _on_get_body(self, peer: PeerId, message: GetBody | GetLeaves) -> Sequence[Action]:
-        """Serve a body or its leaves; it is read and taken apart in a thread, since it may be large."""
+        """Answer `GetBody` or `GetLeaves`, loading the body in a thread because it may be large."""
         served = self._sync.served
         if message.block_hash not in served:
             try:
@@ -141,15 +139,12 @@ class Inbox:
         return self._sync.on_get_body(peer, message)
 
     def on_body_chunk(self, link: PeerLink, message: BodyChunk) -> Sequence[Action]:
-        """Take a BodyChunk."""
         return self._sync.on_body_chunk(link.id, message, time.monotonic())
 
     def on_leaves(self, link: PeerLink, message: Leaves) -> Sequence[Action]:
-        """Take a Leaves."""
         return self._sync.on_leaves(link.id, message, time.monotonic())
 
     def on_announce_block(self, link: PeerLink, message: AnnounceBlock) -> Sequence[Action]:
-        """Take an AnnounceBlock."""
         height = SealedHeader.decode(message.sealed_header).height
         link.claimed_height = max(link.claimed_height, height)
         return self._sync.on_announce_block(link.id, message, now=time.monotonic(), now_ms=self._clock_ms())
@@ -175,15 +170,13 @@ class Inbox:
     # Statements.
 
     def on_inventory(self, link: PeerLink, message: Inventory) -> Sequence[Action]:
-        """Take an Inventory."""
         return self._relay.on_inventory(link.id, message, time.monotonic())
 
     def on_get_statements(self, link: PeerLink, message: GetStatements) -> Sequence[Action]:
-        """Take a GetStatements."""
         return self._relay.on_get_statements(link.id, message)
 
     async def _on_statements(self, link: PeerLink, message: Statements) -> Sequence[Action]:
-        """Take a Statements; of many, everybody else has a turn after every few."""
+        """Decode a `Statements` message in parts, yielding to the event loop between them, and dispatch it."""
         read = ReadStatements()
         for part in _parts(message.statements):
             if read.statements:
@@ -199,7 +192,6 @@ class Inbox:
         )
 
     def on_not_found(self, link: PeerLink, message: NotFound) -> Sequence[Action]:
-        """Take a NotFound."""
         now = time.monotonic()
         actions = self._sync.on_not_found(link.id, message, now)
         if message.missing is Missing.STATEMENT:
@@ -209,19 +201,15 @@ class Inbox:
     # Addresses and clocks.
 
     def on_get_addresses(self, link: PeerLink, message: GetAddresses) -> Sequence[Action]:
-        """Take a GetAddresses."""
         return self._gossip.on_get_addresses(link, message)
 
     def on_addresses(self, link: PeerLink, message: Addresses) -> Sequence[Action]:
-        """Take an Addresses."""
         return self._gossip.on_addresses(link, message)
 
     def on_share_addresses(self, link: PeerLink, message: ShareAddresses) -> Sequence[Action]:
-        """Take a ShareAddresses."""
         return self._gossip.on_share_addresses(link, message)
 
     def on_clock(self, link: PeerLink, message: Clock) -> Sequence[Action]:
-        """Take a Clock."""
         return self._gossip.on_clock(link, message)
 
 
@@ -230,7 +218,7 @@ def _seals_are_valid(headers: Sequence[SealedHeader], network_id: bytes) -> bool
 
 
 def _parts(statements: Sequence[bytes]) -> Iterator[Sequence[bytes]]:
-    """Cut statements into what is read in one turn."""
+    """Split encoded statements into parts small enough to decode without stalling the event loop."""
     start = size = 0
     for position, item in enumerate(statements):
         if position - start >= STATEMENTS_READ_IN_A_TURN or size >= STATEMENT_BYTES_READ_IN_A_TURN:
@@ -256,5 +244,4 @@ _HANDLERS: Mapping[type[Message], Callable[[Inbox, PeerLink, Any], Sequence[Acti
         Clock: Inbox.on_clock,
     }
 )
-"""Who takes a message of which type; Headers, GetHeaders, GetBody, GetLeaves and those about images may take long and go
-through a thread, and Statements are read in several turns."""
+"""The synchronous handler for each message type. `Inbox.take` itself handles the types that may be slow."""

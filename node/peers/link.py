@@ -1,7 +1,6 @@
-"""One open connection to a peer, and what waits to be sent over it.
+"""Represents one open peer connection and its bounded send queue.
 
-Owns the outbox and its bounds. It sends in order, but images only when nothing else waits, and knows nothing of what the
-messages mean.
+Messages are sent in order, except that image files are sent only when nothing else is queued.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ from .rules.gossip import AddressAllowance
 from .rules.outbound import DialKind
 
 OUTBOX_MESSAGES_MAX = 4_096
-"""Messages that wait for one peer; a peer that lets more pile up is too slow."""
+"""Most messages queued for one peer. A peer that lets more pile up is disconnected as too slow."""
 
 OUTBOX_PAUSE_MESSAGES = 64
-"""Messages waiting for a peer from which on its own requests are not read."""
+"""Number of messages queued for a peer above which the node stops reading that peer's requests."""
 
 OUTBOX_PAUSE_BYTES = 4 * 2**20
-"""The same, for the bytes of statements, headers and leaves that wait."""
+"""Payload bytes queued for a peer above which the node stops reading that peer's requests."""
 
 OUTBOX_BUSY_MESSAGES = 16
-"""Messages waiting from which on inventory is gathered, so that more statements go into one."""
+"""Number of queued messages at which statement announcements are held back, to be sent in larger batches."""
 
 DIRECT_BYTES_MAX = 64 * 2**10
-"""A message up to this size is not queued here when nothing else is: it goes to the connection at once."""
+"""Largest payload that bypasses an empty send queue and goes straight to the connection."""
 
 INBOUND = "inbound"
 """Kind of a connection that the peer opened."""
@@ -54,7 +53,7 @@ _log = logging.getLogger(__name__)
 
 
 def payload_bytes(message: Message) -> int:
-    """Return the bytes of what makes a message large."""
+    """Return the approximate size of a message, counting only its variable-length payload."""
     match message:
         case BodyChunk():
             return sum(map(len, message.statements)) + sum(map(len, message.leaves))
@@ -75,7 +74,7 @@ def payload_bytes(message: Message) -> int:
 
 @dataclass(slots=True, eq=False)
 class PeerLink:
-    """An open connection to a peer with its outbox. `write` runs as a task for as long as the link is served."""
+    """An open connection to a peer, with its send queue. `write` runs as a task for the link's lifetime."""
 
     id: PeerId
     connection: Connection
@@ -83,16 +82,16 @@ class PeerLink:
     dialed: Endpoint | None
     """The address that this node connected to; None for an inbound connection."""
     kind: DialKind = DialKind.OUTBOUND
-    """Why this node connected to it; of no meaning for an inbound connection."""
+    """Why this node dialed the peer. Meaningless for an inbound connection."""
     claimed_height: int = 0
     last_block: float = 0.0
-    """When it last brought a block that is on the chain; monotonic seconds, 0: never."""
+    """Monotonic time at which the peer last delivered a block that was connected, or 0 if never."""
     last_statement: float = 0.0
-    """When it last brought a statement that was new."""
+    """Monotonic time at which the peer last delivered a statement that the mempool accepted, or 0 if never."""
     probe: asyncio.Task[None] | None = None
-    """Finds out whether it is alive."""
+    """The task that checks whether this connection is still alive, if one was started."""
     has_addresses: bool = False
-    """Whether it got its answer to GetAddresses."""
+    """Whether the peer has already received its one answer to `GetAddresses`."""
     allowance: AddressAllowance = field(init=False)
     _outbox: deque[Message] = field(default_factory=deque)
     _outbox_bytes: int = 0
@@ -100,12 +99,11 @@ class PeerLink:
     _has_room: asyncio.Event = field(default_factory=asyncio.Event)
     _ended: bool = False
     _is_idle: bool = False
-    """Everything that was queued is sent, and `write` waits for more."""
+    """Whether the send queue is drained and `write` is waiting for more."""
     _images: deque[Files] = field(default_factory=deque)
-    """What is sent when the outbox is empty and the connection has sent everything."""
+    """Low-priority queue of image files, sent only after all other messages have been flushed."""
 
     def __post_init__(self) -> None:
-        """Start the peer's allowance of addresses."""
         self.allowance = AddressAllowance(self.since)
 
     @property
@@ -115,43 +113,43 @@ class PeerLink:
 
     @property
     def blocks_only(self) -> bool:
-        """Whether neither statements nor addresses pass: this node dialed for that, or the peer did and said so."""
+        """Whether this connection relays only blocks, and no statements or addresses, at either side's request."""
         if self.dialed is not None:
             return self.kind.is_block_relay
         return Service.RELAY not in self.connection.peer.services
 
     @property
     def kind_name(self) -> str:
-        """Why there is this connection, in one word."""
+        """The kind of connection as text: `inbound`, or the `DialKind` of an outbound one."""
         return INBOUND if self.dialed is None else str(self.kind)
 
     @property
     def node_key(self) -> bytes:
-        """The peer's proven identity."""
+        """The peer's public key, authenticated in the handshake."""
         return self.connection.peer.node_key
 
     @property
     def endpoint(self) -> Endpoint:
-        """Where the peer listens: the address that was dialed, or the one that an inbound peer claims."""
+        """The peer's listening address: the one that was dialed, or the one that an inbound peer claims."""
         return self.dialed or (self.connection.remote[0], self.connection.peer.listen_port)
 
     @property
     def is_busy(self) -> bool:
-        """Whether more inventory should wait."""
+        """Whether the send queue is long enough that statement announcements should be held back."""
         return len(self._outbox) >= OUTBOX_BUSY_MESSAGES
 
     @property
     def is_full(self) -> bool:
-        """Whether the peer's own requests should wait."""
+        """Whether the send queue is so long that the node should stop reading this peer's requests."""
         return len(self._outbox) > OUTBOX_PAUSE_MESSAGES or self._outbox_bytes > OUTBOX_PAUSE_BYTES
 
     @property
     def waiting_bytes(self) -> int:
-        """Bytes that wait to be sent."""
+        """Number of bytes queued for this peer, including those buffered by the connection."""
         return self._outbox_bytes + self.connection.queued_bytes
 
     def queue(self, message: Message) -> bool:
-        """Queue a message; False when too much waits already. Nothing is queued on a link that ended."""
+        """Queue a message for sending, or return False if the queue is full. A closed link discards the message."""
         if self._ended:
             return True
         weight = payload_bytes(message)
@@ -174,7 +172,7 @@ class PeerLink:
         return True
 
     def end(self) -> None:
-        """Drop what waits, and wake up whoever waits for room."""
+        """Mark the link as closed, discard its send queue, and wake any task waiting in `room`."""
         self._ended = True
         self._outbox.clear()
         self._images.clear()
@@ -184,18 +182,18 @@ class PeerLink:
             self.probe.cancel()
 
     def give_up(self) -> None:
-        """Drop what waits, and the connection at once."""
+        """Discard the send queue and abort the connection immediately."""
         self.end()
         self.connection.give_up()
 
     async def room(self) -> None:
-        """Wait until the outbox is short again, or the link ended."""
+        """Wait until the send queue is no longer full or the link is closed."""
         while self.is_full and not self._ended:
             self._has_room.clear()
             await self._has_room.wait()
 
     async def write(self) -> None:
-        """Send what is queued until the connection breaks; then `end`."""
+        """Send queued messages until the connection breaks, then mark the link as closed."""
         try:
             while True:
                 while message := await self._next():
@@ -212,7 +210,7 @@ class PeerLink:
             self.end()
 
     async def _next(self) -> Message | None:
-        """Take out what is to be sent next; None when nothing waits."""
+        """Dequeue the next message to send, or return None if the queues are empty."""
         if not self._outbox and self._images:
             await self.connection.drained()
         waiting: deque[Message] | deque[Files] = self._outbox or self._images

@@ -1,7 +1,6 @@
-"""Everything about peers put together: memory, door, hub, dialer and peer port.
+"""Builds and runs the node's peer networking: address book, admission control, hub, dialer and listener.
 
-Owns their construction, the saving of what is known of peers, and what the operator may do about peers while
-the node runs. It decides nothing itself.
+It also saves the address book and the bans, periodically and at shutdown.
 """
 
 from __future__ import annotations
@@ -39,15 +38,16 @@ from .store import SECRET_BYTES, load_memory, save_picture, take_picture
 SAVE_SECONDS = 30.0
 
 SAVE_PAUSE_SECONDS = 1.0
-"""Between two saves, so that a row of bans does not keep the disk busy."""
+"""Minimum interval between saves of the address book, so that a burst of bans does not keep the disk busy."""
 
 _log = logging.getLogger(__name__)
 
 
 class Peering:
-    """Everything of one node that has to do with peers.
+    """The complete peer networking of one node.
 
-    `run` works until it is cancelled; then `save_last` keeps the anchors.
+    `run` works until it is cancelled. Call `save_last` afterwards to store the anchor peers for the next
+    start.
     """
 
     def __init__(
@@ -59,7 +59,7 @@ class Peering:
         own_key: bytes,
         clock_ms: Callable[[], int],
     ) -> None:
-        """Put the parts together; nothing runs yet."""
+        """Load the stored address book and bans and build the components, without starting any task."""
         self._config = config
         self._store = store
         self._runner = runner
@@ -115,7 +115,7 @@ class Peering:
         return ConnectionLimits(max_inbound=self._config.max_inbound)
 
     def listener(self, local: LocalNode) -> Listener:
-        """Return the peer port; it listens while it is entered."""
+        """Return the listener for inbound peers, a context manager that accepts connections while entered."""
         listen = self._config.listen
         return Listener(
             host=listen.host,
@@ -130,10 +130,10 @@ class Peering:
         )
 
     async def run(self, local: LocalNode) -> None:
-        """Dial, gossip and save.
+        """Dial peers, serve their connections and periodically save the address book, until cancelled.
 
         Raises:
-            WrongNetworkPeers: at the first try, all of the operator's peers turned out to be strangers.
+            WrongNetworkPeers: every configured peer is on another network.
         """
         dialer = Dialer(
             plan=self._plan,
@@ -154,18 +154,18 @@ class Peering:
                 self._last_anchors = self._plan.anchors(dialer.outbound())
 
     async def _keep_saving(self) -> None:
-        """Save now and then, and at once after a ban."""
+        """Save the address book and bans periodically, and promptly after a ban."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(SAVE_SECONDS):
                     await self._changed.wait()
             self._changed.clear()
-            with contextlib.suppress(StoreError):  # the runner said so; the next round may do better
+            with contextlib.suppress(StoreError):  # the runner has reported it; retry next round
                 await self.save_now()
             await asyncio.sleep(SAVE_PAUSE_SECONDS)
 
     async def save_now(self) -> None:
-        """Write what is known of peers; raises StoreError."""
+        """Save the address book and the bans. Raises `StoreError` if the store fails."""
         now_ms = self._clock_ms()
         for link in self.hub.links.values():
             if link.dialed is not None:
@@ -174,7 +174,7 @@ class Peering:
         await self._runner.call(partial(save_picture, self._store, picture))
 
     async def save_last(self) -> None:
-        """Write what is known of peers at a stop in order, with the anchors of the next run."""
+        """Save the address book and bans at a clean shutdown, together with the anchor peers for the next start."""
         picture = take_picture(self.book, self.bans, self._clock_ms(), self._last_anchors)
         try:
             await self._runner.call(partial(save_picture, self._store, picture))
@@ -183,7 +183,7 @@ class Peering:
 
 
 def _own_address(config: NodeConfig) -> Endpoint | None:
-    """Return the numeric address at which others reach this node, if the settings say one."""
+    """Return the numeric address at which peers can reach this node, if the settings give one."""
     named = config.advertise or config.listen
     host = canonical_host(named.host)
     return None if host is None or not named.port else (host, named.port)

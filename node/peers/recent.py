@@ -1,7 +1,6 @@
-"""Statements of the latest blocks, by leaf.
+"""Caches the statements of the latest blocks by leaf hash.
 
-Owns a bounded memory of what left the mempool for a block, so that a peer that rebuilds the block
-a moment later still gets what it misses.
+These statements have just left the mempool, but a peer that is still rebuilding the block may request them.
 """
 
 from __future__ import annotations
@@ -12,20 +11,19 @@ from ...consensus.block import Block
 from ...consensus.statement import Statement
 
 RECENT_BYTES_MAX = 32 * 2**20
-"""Bytes of statements remembered; the oldest are dropped first."""
+"""Size limit of the cache of recently confirmed statements. The oldest are evicted first."""
 
 
 class RecentStatements:
-    """A bounded memory of the statements in the latest blocks."""
+    """A bounded cache of the statements in the latest blocks, by leaf hash."""
 
     def __init__(self, max_bytes: int = RECENT_BYTES_MAX) -> None:
-        """Start empty."""
         self._max_bytes = max_bytes
         self._bytes = 0
         self._statements: OrderedDict[bytes, Statement] = OrderedDict()
 
     def add(self, block: Block) -> None:
-        """Remember the statements of a block."""
+        """Cache the statements of a block, evicting the oldest beyond the size limit."""
         for statement in block.body.statements:
             if statement.leaf not in self._statements:
                 self._statements[statement.leaf] = statement
@@ -35,5 +33,4 @@ class RecentStatements:
             self._bytes -= oldest.size_bytes
 
     def get(self, leaf: bytes) -> Statement | None:
-        """Return a remembered statement."""
         return self._statements.get(leaf)

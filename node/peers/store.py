@@ -1,10 +1,9 @@
-"""The address book, the bans and the anchors in the store.
+"""Saves and loads the address book, the bans and the anchor peers, in `Table.PEERS` and `Table.BANS`.
 
-Owns the rows of `Table.PEERS` and `Table.BANS`. A row that cannot be read is dropped: all of it is only a memory of
-convenience.
+Unreadable rows are skipped, because the node can run without any of this data.
 
-Anchors are written by a stop in order and taken away by the next start, so that a node which was killed, perhaps
-by what an anchor sent, does not go back to it.
+Anchors are the block-relay peers to reconnect to after a restart. They are written only at a clean shutdown
+and deleted at the next start, so that a node which an anchor crashed does not return to it.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from .rules.entry import AddressEntry, Endpoint, RandomSource
 
 SECRET_BYTES: Final = 32
 SECRET_KEY: Final = b"secret"
-"""Row of `Table.PEERS` with the secret of the address book's places; addresses have a `|` in their key."""
+"""Key in `Table.PEERS` of the address book's hashing secret. It cannot clash with address keys, which contain `|`."""
 ANCHORS_KEY: Final = b"anchors"
 
 _MAX_ROW_BYTES: Final = 4_096
@@ -35,22 +34,22 @@ _MAX_ROW_BYTES: Final = 4_096
 _log = logging.getLogger(__name__)
 
 Rows = Mapping[Table, Mapping[bytes, bytes]]
-"""What is to be in the store, by table and key."""
+"""Encoded rows to store, by table and key."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerMemory:
-    """What an earlier run left."""
+    """The address book, bans and anchor peers loaded from the store at startup."""
 
     book: AddressBook
     bans: BanList
     anchors: tuple[Endpoint, ...]
     trouble: StoreError | None = None
-    """Why the anchors are still in the store, if they are."""
+    """The store error that prevented deleting the anchors after loading them, if any."""
 
 
 def load_memory(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> PeerMemory:
-    """Read what an earlier run learnt of peers, and take its anchors away."""
+    """Load the address book, bans and anchor peers of the last run, and delete the stored anchors."""
     with store.read() as reader:
         rows = dict(reader.scan(Table.PEERS))
         ban_rows = dict(reader.scan(Table.BANS))
@@ -75,7 +74,7 @@ def load_memory(store: Store, *, random: RandomSource, new_secret: Callable[[], 
 
 
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
-    """Read what can be read; the addresses that work first, since they have the older right to a place."""
+    """Decode stored addresses, skipping bad rows. Tried addresses come first, so that they win slot collisions."""
     entries = []
     for value in values:
         try:
@@ -101,16 +100,16 @@ def _anchors(row: bytes | None) -> tuple[Endpoint, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerPicture:
-    """What is known of peers at one moment: taken on the thread that changes it, written by any."""
+    """An immutable snapshot of the address book and bans, which another thread can safely write to the store."""
 
     secret: bytes
     entries: tuple[AddressEntry, ...]
     bans: Mapping[PeerPattern, Ban]
     anchors: tuple[Endpoint, ...] = ()
-    """Only at a stop in order."""
+    """The block-relay peers to reconnect to at the next start. Set only at a clean shutdown."""
 
     def rows(self) -> Rows:
-        """Return the rows of both tables."""
+        """Encode the snapshot as rows of `Table.PEERS` and `Table.BANS`."""
         peers = {_key(entry): entry.encode() for entry in self.entries}
         peers[SECRET_KEY] = self.secret
         if self.anchors:
@@ -124,13 +123,13 @@ class PeerPicture:
 def take_picture(
     book: AddressBook, bans: BanList, now_ms: int, anchors: tuple[Endpoint, ...] = ()
 ) -> PeerPicture:
-    """Return what is known now, without bans that ended and addresses that are worth nothing."""
+    """Drop expired bans and worthless addresses, then return a snapshot of the address book and bans."""
     book.drop_terrible(now_ms)
     return PeerPicture(secret=book.secret, entries=book.to_store(), bans=bans.active(now_ms), anchors=anchors)
 
 
 def save_picture(store: Store, picture: PeerPicture) -> None:
-    """Write a picture in place of the stored one; any thread may. Nothing is written when nothing changed."""
+    """Replace the stored address book and bans with a snapshot, unless they are unchanged. Thread-safe."""
     wanted = picture.rows()
     with store.read() as reader:
         if all(dict(reader.scan(table)) == rows for table, rows in wanted.items()):

@@ -1,7 +1,8 @@
-"""Blocks and statements between peers, the chain and the mempool.
+"""Passes blocks and statements from peers to the chain and the mempool, and announces new ones to peers.
 
-Owns the queue of what came from peers, in the order in which it is taken in, the credit of who brought something new,
-and the news that goes out. It decides nothing about validity: the chain runner does.
+The chain runner decides what is valid. This module then punishes peers that sent invalid data, and credits
+those that sent something new, which protects them from eviction. It also runs the timers of block sync and
+statement relay.
 """
 
 from __future__ import annotations
@@ -30,33 +31,33 @@ from .link import PeerLink
 from .recent import RecentStatements
 
 ADMIT_GROUP = 256
-"""Statements that go to the mempool at once."""
+"""Most statements passed to the mempool in one call."""
 
 TICK_SECONDS = 0.25
 
 TOLD_AT_ONCE = 2
-"""Peers that are told of new statements at a time. They tell others; by the turn of the rest most of it is no news."""
+"""Minimum number of peers that get statement announcements in each round.
+
+Those peers relay the statements, so most need not be announced by the time the other peers get their turn.
+"""
 
 TOLD_SHARE = 16
-"""Of so many peers one more is told at a time, so that the turn of the last does not come too late."""
+"""One in this many peers gets statement announcements each round, so that no peer waits too long."""
 
 FLUSH_SECONDS = 0.3
-"""Peers are told of new statements at most this often: at once, or else together with those that come meanwhile."""
+"""Minimum interval between rounds of statement announcements. Statements that arrive meanwhile are batched."""
 
 STORE_RETRY_SECONDS = 2.0
-"""Between two tries of a store that failed."""
+"""Interval between retries after the store has failed."""
 
 REOFFER_SECONDS = 60.0
-"""Statements that wait are offered again this often: a peer may have had no room for them."""
+"""Interval at which unconfirmed statements are announced again, in case a peer's mempool was full."""
 
 _log = logging.getLogger(__name__)
 
 
 class HubWork:
-    """Hands what peers bring to the chain and the mempool, and tells peers what is new.
-
-    `run` works until it is cancelled.
-    """
+    """Passes received blocks and statements to the chain and mempool, and announces new ones to peers."""
 
     def __init__(
         self,
@@ -69,7 +70,7 @@ class HubWork:
         perform: Callable[[Iterable[Action]], None],
         clock_ms: Callable[[], int],
     ) -> None:
-        """`perform` carries out what the machines want done."""
+        """`perform` carries out the actions that the protocol state machines return."""
         self._runner = runner
         self._recent = recent
         self._sync = sync
@@ -83,13 +84,13 @@ class HubWork:
             chain=runner.chain, pool=runner.mempool.pool, found=sync.equivocations, now_ms=clock_ms
         )
         self.on_admitted: Callable[[], None] = lambda: None
-        """Called when statements from peers entered the mempool."""
+        """Callback that is called when statements from peers have entered the mempool."""
         runner.moved.subscribe(self._on_update)
         runner.moved.subscribe(self.equivocations.on_update)
         runner.relayed.subscribe(self._on_relayed)
 
     async def run(self) -> None:
-        """Connect blocks and admit statements as they come, and tick the machines."""
+        """Connect received blocks, admit received statements and run the protocol timers, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._work_off(), name="peer hub work")
             tasks.create_task(self._tick(), name="peer hub tick")
@@ -118,7 +119,7 @@ class HubWork:
         await self.equivocations.on_stale(item.block for item in ready)
 
     def _on_refused(self, block_hash: bytes, error: ConsensusError) -> None:
-        """Blame who vouched for a block. One that merely announced it may be as honest as this node."""
+        """Handle a rejected block. Punish its sender only if it claimed the block as part of its active chain."""
         peer = self.backlog.take_source(block_hash)
         guilty = isinstance(error, RuleViolation) and error.rule.punish
         if peer is not None and guilty and self._sync.vouches(peer, block_hash):
@@ -152,9 +153,10 @@ class HubWork:
     async def _take_votes(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
     ) -> Sequence[Statement]:
-        """Take administrators' votes for blocks of other chains, and pass them on.
+        """Pick out and relay administrators' checkpoint votes for other branches, which the mempool rejected.
 
-        Not while this node is catching up: it does not know yet who the administrators are. Peers offer votes again.
+        Do not call this while catching up, when the current administrators are unknown. Peers will announce
+        the votes again.
         """
         fair = [
             item for item, error in refused if not (isinstance(error, RuleViolation) and error.rule.punish)
@@ -169,14 +171,14 @@ class HubWork:
             link.last_statement = time.monotonic()
 
     def _credit_block(self, block: Block) -> None:
-        """Note who brought a block that is on the chain now; only the first one did."""
+        """Credit the peer that first delivered a newly connected block."""
         peer = self.backlog.take_source(block.hash)
         link = None if peer is None else self._links.get(peer)
         if link is not None:
             link.last_block = time.monotonic()
 
     def _on_relayed(self, results: Sequence[Relayed]) -> None:
-        """Statements of peers went through the mempool."""
+        """Announce the peers' statements that the mempool accepted, and check them for equivocation."""
         taken = [statement for statement, error in results if error is None]
         self.equivocations.on_admitted(taken)
         self.announce_statements(taken)
@@ -184,19 +186,19 @@ class HubWork:
             self.on_admitted()
 
     async def submit_block(self, block: Block) -> ChainUpdate:
-        """Take a block that this node mined, as `submit_blocks`."""
+        """Connect and announce a block that this node mined; see `submit_blocks`."""
         return await self.submit_blocks([block])
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> ChainUpdate:
-        """Take blocks that this node mined, each on the one before.
+        """Connect and announce consecutive blocks that this node mined.
 
         Raises:
-            ConsensusError: one is refused.
-            StoreError: the store failed; the blocks are tried again when it works.
+            ConsensusError: one of the blocks is rejected.
+            StoreError: the store failed. The blocks are retried when it recovers.
         """
         for block in blocks:
             self._recent.add(block)
-        # Peers ask for what is below a block that they hear of. So only the last one is announced, once all are connected.
+        # Peers fetch the ancestors of an announced block, so announce only the last, once all are connected.
         announce = self._announce if len(blocks) == 1 else lambda _: None
         update, refused = await self._runner.add_blocks(blocks, announce)
         own = {block.hash for block in blocks}
@@ -209,7 +211,7 @@ class HubWork:
         return update
 
     def announce_statements(self, statements: Iterable[Statement]) -> None:
-        """Tell peers of statements that are new in the mempool."""
+        """Announce statements that are new in the mempool to peers."""
         for statement in statements:
             self._relay.on_accepted(statement)
         self._flush_if_due()
@@ -219,7 +221,7 @@ class HubWork:
             self._flush()
 
     def _flush(self) -> None:
-        """Send inventory to some peers that keep up, in turn; that of the others grows until the next tick."""
+        """Send queued statement announcements to the next few peers in rotation, skipping busy ones."""
         self._flush_at = time.monotonic() + FLUSH_SECONDS
         able = [
             link.id for link in self._links.values() if not link.is_busy and self._relay.has_news(link.id)
@@ -245,10 +247,11 @@ class HubWork:
             self._recent.add(block)
         self._perform(self._sync.on_tip_changed(time.monotonic()))
         if update.connected:
-            # Blocks of a catch-up were not announced when they came.
+            # Blocks downloaded while catching up were not announced on arrival.
             self._perform(self._sync.announce(update.connected[-1]))
         if update.disconnected:
-            # Those of a very large move are offered again later, with all that waits.
+            # Statements that a very deep reorganisation leaves out here are announced by the periodic
+            # re-offer.
             returned = (item for block in whole(update.disconnected) for item in block.body.statements)
             pool = self._runner.mempool.pool
             self.announce_statements(item for item in returned if item.leaf in pool)
@@ -266,11 +269,11 @@ class HubWork:
                 self._perform(self._sync.on_tick(now))
                 self._perform(self._relay.on_tick(now))
                 self._flush_if_due()
-            except Exception:  # noqa: BLE001 - the next tick may do better
+            except Exception:  # noqa: BLE001 - the next tick may succeed
                 _log.exception("a fault of this node at a tick")
 
     async def _recover(self) -> None:
-        """Go on with what a failure of the store stopped, once it works again."""
+        """After a store failure, periodically retry the chain's interrupted work until it succeeds."""
         while True:
             await asyncio.sleep(STORE_RETRY_SECONDS)
             if self._runner.trouble is None:

@@ -1,4 +1,6 @@
-"""The wire protocol as state machines without I/O: bytes and clock in, messages and actions out.
+"""Chain synchronisation, statement relay and image fetching, as state machines without I/O.
 
-Refuses to import asyncio, aiohttp or socket, so that a thousand nodes can be simulated in one process.
+Each machine takes decoded messages and the current time, and returns actions. Start with `sync` for blocks
+and `relay` for statements. The package must not import asyncio, aiohttp or socket, so that a thousand nodes
+can be simulated in one process.
 """

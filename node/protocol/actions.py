@@ -1,7 +1,7 @@
-"""What the protocol machines ask their driver to do: plain values, no I/O.
+"""The actions that the protocol state machines return instead of doing I/O.
 
-Owns the action types. A machine is given messages, events and the clock, and returns a list of
-these; the node's service carries them out, and so does a simulator.
+A state machine is given messages, events and the time, and returns a list of actions. The running node, or a
+simulator, carries them out.
 """
 
 from __future__ import annotations
@@ -13,42 +13,40 @@ from ...consensus.statement import Statement
 from ..wire.messages import Message
 
 PeerId = int
-"""A connection of this run; never reused."""
+"""Identifies one peer connection. Ids are never reused while the process runs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send a message to a peer."""
-
     peer: PeerId
     message: Message
 
 
 @dataclass(frozen=True, slots=True)
 class Punish:
-    """A peer broke a rule that an honest peer never breaks."""
+    """Penalise a peer for breaking a rule that an honest peer never breaks."""
 
     peer: PeerId
     reason: str
-    """Code of the rule, or a reason of :mod:`facechain.node.wire.faults`."""
+    """The code of the broken consensus rule, or a reason from :mod:`facechain.node.wire.faults`."""
     detail: str
 
 
 @dataclass(frozen=True, slots=True)
 class DropPeer:
-    """Close a connection that is of no use; nobody is to blame."""
+    """Disconnect an unhelpful peer without penalising it."""
 
     peer: PeerId
     reason: str
     detail: str
 
 
-Drop = DropPeer  # the name that programs know it by
+Drop = DropPeer  # the released name
 
 
 @dataclass(frozen=True, slots=True)
 class BlockReady:
-    """A whole block whose body belongs to its header; to be connected."""
+    """Pass a downloaded block to the chain to be connected. Its body is complete and matches its header."""
 
     block: Block
     peer: PeerId
@@ -56,7 +54,7 @@ class BlockReady:
 
 @dataclass(frozen=True, slots=True)
 class StatementReceived:
-    """A statement came; signature and standing are still to be checked."""
+    """Pass a received statement to the mempool, which has yet to check its signature and validity."""
 
     statement: Statement
     peer: PeerId

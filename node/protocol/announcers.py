@@ -1,9 +1,9 @@
-"""Which peers announce blocks with their leaves, at once: the few that delivered blocks first.
+"""Chooses the few high-bandwidth peers, as in Bitcoin's compact block relay (BIP 152).
 
-Owns the choice alone, as BIP 152 makes it: each list of leaves beyond the first is sent for nothing, so only a few
-peers are asked for it, and the others announce by header. A place goes from whoever delivered longest ago to a peer
-that was first with a block; no inbound peer takes the place of the only outbound one, since anyone can connect and
-be quick.
+A high-bandwidth peer announces a block together with the leaf hashes of its statements; other peers send only
+the header. Every list after the first is redundant, so there are few slots. A peer that is first to deliver a
+block takes the slot of the peer that delivered least recently. An inbound peer never replaces the only
+outbound one, because an attacker can easily connect and be fast.
 """
 
 from __future__ import annotations
@@ -14,29 +14,27 @@ from .actions import PeerId
 
 
 class Announcers:
-    """The few peers that announce blocks with their leaves.
+    """The peers that this node has asked to announce blocks in high-bandwidth mode.
 
-    Each call returns which peers are to be told what they are from now on.
+    Methods return the changes to send, as pairs of a peer and its new high-bandwidth setting.
     """
 
     def __init__(self, places: int, swap_seconds: float) -> None:
-        """`swap_seconds`: least time between two peers' taking over a place."""
+        """Allow `places` high-bandwidth peers, and at most one replacement every `swap_seconds`."""
         self._places = places
         self._swap_seconds = swap_seconds
         self._chosen: dict[PeerId, bool] = {}
-        """Peer -> outbound; who delivered longest ago is first."""
+        """Maps each chosen peer to whether it is outbound, ordered from least to most recent block delivery."""
         self._next_swap = 0.0
 
     def __contains__(self, peer: object) -> bool:
-        """Tell whether a peer was asked to announce with leaves."""
         return peer in self._chosen
 
     def __len__(self) -> int:
-        """Return how many were."""
         return len(self._chosen)
 
     def fill(self, peers: Iterable[tuple[PeerId, bool]]) -> list[tuple[PeerId, bool]]:
-        """Give the free places to some of the connected peers (with whether they are outbound), outbound first."""
+        """Fill the free high-bandwidth slots from `(peer, is_outbound)` pairs, preferring outbound peers."""
         told = []
         for peer, outbound in sorted(peers, key=lambda item: not item[1]):
             if len(self._chosen) < self._places and peer not in self._chosen:
@@ -45,11 +43,11 @@ class Announcers:
         return told
 
     def on_disconnected(self, peer: PeerId) -> bool:
-        """Forget a peer; tell whether a place is free now."""
+        """Remove a peer, and return whether that freed a high-bandwidth slot."""
         return self._chosen.pop(peer, None) is not None
 
     def on_delivered(self, peer: PeerId, now: float, *, outbound: bool) -> list[tuple[PeerId, bool]]:
-        """A peer was the first with a new block."""
+        """Give a high-bandwidth slot to a peer that was the first to deliver a new block, if a swap is allowed."""
         if peer in self._chosen:
             self._chosen[peer] = self._chosen.pop(peer)
             return []
@@ -67,6 +65,6 @@ class Announcers:
         return [*told, (peer, True)]
 
     def _oldest(self, *, keep_outbound: bool) -> PeerId | None:
-        """Return who is to make room: not the only outbound peer for an inbound one."""
+        """Return the peer that delivered least recently. With `keep_outbound`, skip the only outbound peer."""
         spared = keep_outbound and sum(self._chosen.values()) == 1
         return next((peer for peer, outbound in self._chosen.items() if not (spared and outbound)), None)

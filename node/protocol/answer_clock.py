@@ -1,26 +1,26 @@
-"""How long a peer has had for an answer: it gives one after the other, and what it was asked for first comes first.
+"""Measures how long a request was queued behind earlier requests to the same peer.
 
-Owns that rule for one peer, whoever asks it. A peer that is asked for much at a time is not late with what waits for its
-turn; a question that it leaves out gains no time from the answers to later ones.
+A peer answers in order, so that time must not count towards a request's timeout. A request that the peer
+skips gains no time from replies to later requests. Block sync, statement relay and image fetching share one
+clock per peer.
 """
 
 from __future__ import annotations
 
 
 class AnswerClock:
-    """Tells when one peer could begin with each of its answers. Times are monotonic seconds."""
+    """Tracks one peer's latest reply, to exclude queueing time from timeouts. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        """Nothing came yet."""
         self.heard = 0.0
-        """When the last answer came."""
+        """Arrival time of the peer's latest reply."""
         self._asked = 0.0
-        """When that was asked for."""
+        """Time at which the most recently answered request was sent."""
 
     def on_answer(self, asked: float, now: float) -> None:
-        """Note an answer to a question that was asked at `asked`."""
+        """Record a reply to the request that was sent at time `asked`."""
         self.heard, self._asked = now, asked
 
     def waited(self, asked: float) -> float:
-        """Return for how many seconds a question had to wait until earlier ones were answered."""
+        """Return how many seconds the request sent at time `asked` was queued behind earlier requests."""
         return max(self.heard - asked, 0.0) if self._asked <= asked else 0.0

@@ -1,8 +1,8 @@
-"""Putting a block's body together from what the mempool holds and what peers send.
+"""Assembles one block body from statements in the mempool and statements sent by peers.
 
-Owns one body at a time: its leaves, which statements are here, and which are missing. Every statement is
-checked against its leaf, its payload against its header, and the leaves against the block's body root, so a
-peer can delay a body but never slip a wrong one in.
+The list of leaf hashes is checked against the header's Merkle root, each statement against its leaf hash, and
+each payload against its statement header. A peer can therefore delay a body but cannot substitute a wrong
+one.
 """
 
 from __future__ import annotations
@@ -15,30 +15,29 @@ from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 
 StatementByLeaf = Callable[[bytes], Statement | None]
-"""Finds a statement in the mempool or in recent blocks."""
+"""A function that finds a statement by its leaf hash in the mempool or in recent blocks."""
 
 
 class BodyAssembly:
-    """The body of one block while it is being put together."""
+    """A partly downloaded block body: the statements collected so far and those still missing."""
 
     def __init__(self, sealed: SealedHeader) -> None:
-        """Start with nothing but the header."""
         self.sealed = sealed
         self.leaves: tuple[bytes, ...] | None = None
         self._found: dict[bytes, Statement] = {}
         self._missing: dict[bytes, int] = {}
-        """Leaf -> lowest index, in the order of the body; a leaf that is there twice counts once."""
+        """Maps each missing statement's leaf hash to its first index in the body, in body order."""
         self.byte_count = 0
         self.received_bytes = 0
-        """Bytes of statements that came from peers."""
+        """Total size of the statements received from peers for this body."""
         self.reused = 0
-        """Statements that were here already and did not travel again."""
+        """Number of statements that were found locally instead of being downloaded."""
 
     def set_leaves(self, leaves: tuple[bytes, ...], byte_count: int) -> None:
-        """Take the list of leaves.
+        """Check the body's leaf hashes against the header's Merkle root, and store them.
 
         Raises:
-            RuleViolation: bad-merkle-root; the list is not the one the header commits to.
+            RuleViolation: bad-merkle-root, if the header commits to a different list.
         """
         root = body_root(leaves, byte_count)
         if root != self.sealed.header.body_root:
@@ -53,7 +52,7 @@ class BodyAssembly:
             self._missing.setdefault(leaf, index)
 
     def fill(self, source: StatementByLeaf) -> None:
-        """Take every missing statement that is here already."""
+        """Add every missing statement that `source` can find locally."""
         for leaf in list(self._missing):
             statement = source(leaf)
             if statement is not None:
@@ -61,10 +60,10 @@ class BodyAssembly:
                 self.reused += 1
 
     def add(self, start: int, statements: Iterable[Statement]) -> None:
-        """Take consecutive statements from index ``start`` on.
+        """Add consecutive statements of the body, beginning at index `start`.
 
         Raises:
-            RuleViolation: bad-merkle-root, a statement is not the one of its leaf; payload-mismatch.
+            RuleViolation: bad-merkle-root, if a statement does not match its leaf hash; payload-mismatch.
         """
         for index, statement in enumerate(statements, start):
             if self.leaves is None or index >= len(self.leaves) or self.leaves[index] != statement.leaf:
@@ -77,7 +76,7 @@ class BodyAssembly:
                 self.received_bytes += statement.size_bytes
 
     def add_by_leaf(self, statements: Iterable[Statement]) -> int:
-        """Take whichever of the statements are missing here; return how many were. Their payloads were checked."""
+        """Add the given statements that this body lacks, and return their count. The caller checks payloads."""
         taken = 0
         for statement in statements:
             if statement.leaf in self._missing:
@@ -91,24 +90,24 @@ class BodyAssembly:
         self._found[statement.leaf] = statement
 
     def lacks(self, leaves: Iterable[bytes]) -> bool:
-        """Tell whether one of the leaves is missing here."""
+        """Return whether this body still lacks a statement with any of these leaf hashes."""
         return any(leaf in self._missing for leaf in leaves)
 
     def missing_leaves(self) -> tuple[bytes, ...]:
-        """Return the leaves whose statements are not here, each once, in the order of the body."""
+        """Return the distinct leaf hashes of the missing statements, in body order."""
         return tuple(self._missing)
 
     def next_start(self) -> int:
-        """Return the lowest index from which to ask for more."""
+        """Return the index of the first missing statement, where the next requested chunk should start."""
         return next(iter(self._missing.values()), 0)
 
     @property
     def is_whole(self) -> bool:
-        """Whether all of the body is here."""
+        """Whether every statement of the body has been collected."""
         return self.leaves is not None and not self._missing
 
     def block(self) -> Block | None:
-        """Return the block once all of it is here."""
+        """Return the assembled block, or None while statements are missing."""
         if self.leaves is None or self._missing:
             return None
         return Block(self.sealed, Body(tuple(self._found[leaf] for leaf in self.leaves)))

@@ -1,11 +1,9 @@
-"""Whom to ask for which bodies, and when to ask somebody else.
+"""Decides which block bodies to request from which peer, and when to try another peer.
 
-Owns the questions and their times: the bodies of each peer's best chain are downloaded in a moving window. Only chains
-with more work than the tip, and at least the operator's minimum, are downloaded, each from peers that showed its
-headers and may have the body: a chain whose bodies nobody delivers keeps no other chain waiting. What comes of a
-question is `body_sync`'s.
-
-Nobody is asked for a body that its header shows to be empty: such a block is handed out when its turn comes.
+The bodies of each peer's best chain are downloaded in a sliding window. A chain is downloaded only if it has
+more work than the tip and at least the configured minimum, and only from peers that sent its headers. A chain
+whose bodies are withheld thus cannot block another. A body that its header shows to be empty is never
+requested. `body_sync` handles the replies.
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ EMPTY_BODY_ROOT: Final = EMPTY_BODY.root()
 
 
 class BodyAsking:
-    """Asks peers for bodies, as far as the window and their limits allow."""
+    """Schedules requests for block bodies, within the download window and each peer's limits."""
 
     def __init__(
         self,
@@ -40,7 +38,6 @@ class BodyAsking:
         limits: SyncLimits,
         counts: RelayCounts | None = None,
     ) -> None:
-        """Nothing is under way."""
         self._counts = counts or RelayCounts()
         self._chain = chain
         self._limits = limits
@@ -51,17 +48,17 @@ class BodyAsking:
         self._window = WindowStall(peers, self.paths, owners, ready, limits)
         self._budget = BodyBudget(self.downloads.assemblies, owners, limits.in_flight_bytes)
 
-    # Asking.
+    # Requests.
 
     def schedule(self, now: float) -> list[Action]:
-        """Ask peers for the lowest missing bodies, as far as the window and their limits allow."""
+        """Request the lowest missing block bodies, as far as the download window and per-peer limits allow."""
         waiting = sum(ready.size_bytes for ready in self.downloads.ready.values())
         room = self._limits.in_flight_per_peer
         free: dict[int, Iterator[HeaderNode]] = {}
         able: list[tuple[int, int, PeerId, Iterator[HeaderNode]]] = []
         for peer, state in self._peers.items():
             if len(state.in_flight) < room and (path := self.paths.path(state)) is not None:
-                # What is asked for already is passed over once for all peers that show the same chain.
+                # Peers on the same chain share an iterator, so requested bodies are skipped only once.
                 free[id(path)], own = tee(free.get(id(path)) or self._free(path))
                 able.append((state.stalls, len(state.in_flight), peer, own))
         actions: list[Action] = []
@@ -86,7 +83,7 @@ class BodyAsking:
         return actions
 
     def _hand_out(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
-        """Note that a whole block leaves to be connected."""
+        """Mark a download as complete, and return the action that passes its block to the chain."""
         deadline = now + self._limits.body_timeout_max
         download.ready = ReadyBlock(deadline=deadline, size_bytes=download.size_bytes, peer=peer)
         download.assembly = download.owner = None
@@ -94,7 +91,7 @@ class BodyAsking:
         return BlockReady(block, peer)
 
     def _free(self, path: ChainPath) -> Iterator[HeaderNode]:
-        """Yield what is missing on a way and was not asked for."""
+        """Yield the blocks in a path's download window whose bodies have not been requested."""
         return (node for node in path.window(self._limits.window_blocks) if self._is_free(node))
 
     def _is_free(self, node: HeaderNode) -> bool:
@@ -115,7 +112,7 @@ class BodyAsking:
         since: float | None = None,
         whole: bool = False,
     ) -> Action:
-        """Ask for statements that are missing, or for a chunk from the first of them on."""
+        """Request a body's missing statements by leaf hash, or as a chunk starting at the first missing one."""
         block_hash, missing = assembly.sealed.hash, assembly.missing_leaves()
         few = missing and (assembly.reused or len(missing) <= 1) and len(missing) <= MAX_INVENTORY
         by_leaf = bool(few) and not whole
@@ -134,7 +131,7 @@ class BodyAsking:
         return Send(peer, GetBody(block_hash=block_hash, start=start, with_leaves=assembly.leaves is None))
 
     def _ask_leaves(self, peer: PeerId, sealed: SealedHeader, now: float) -> Action:
-        """Ask for the leaves of a new body alone."""
+        """Request only the list of leaf hashes of a new block's body."""
         download = self.downloads[sealed.hash] = self.downloads.begun(sealed)
         deadline = now + self._peers[peer].timeout
         ask = Ask(deadline=deadline, since=now, start=None, is_leaves=True, asked=now, download=download)
@@ -148,15 +145,15 @@ class BodyAsking:
         state.in_flight[block_hash] = ask
         download.owner = peer
 
-    # Waiting.
+    # Timeouts.
 
     def on_disconnected(self, peer: PeerId, state: SyncPeer) -> None:
-        """Free what a peer owed for others to be asked."""
+        """Release a disconnected peer's pending body requests, so that they can go to other peers."""
         for block_hash in state.in_flight:
             self._release(peer, block_hash)
 
     def is_late(self, peer: PeerId, state: SyncPeer, now: float) -> bool:
-        """Take back what a peer owes for too long; tell whether there was something."""
+        """Cancel a peer's timed-out body requests, and return whether there were any."""
         late = [item for item, ask in state.in_flight.items() if ask.is_silent(now, state.clock)]
         if state.in_flight and not late:
             late = self._too_long(peer, state, now)
@@ -166,9 +163,9 @@ class BodyAsking:
         return bool(late)
 
     def _too_long(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
-        """Return the body that a peer has to bring first if it takes too long over it.
+        """Return the block hash of a peer's oldest pending request if the whole body is overdue.
 
-        Others may bring the rest of a large one before that.
+        A large body that is slow but not yet overdue is released, so that other peers can send the rest.
         """
         block_hash, ask = next(iter(state.in_flight.items()))
         size_bytes = 0 if ask.download is None else ask.download.size_bytes
@@ -179,7 +176,7 @@ class BodyAsking:
         return []
 
     def on_window(self, now: float) -> PeerId | None:
-        """Let others bring what is owed by the peer that holds up all others; return that peer."""
+        """Find the peer that stalls the download window, release its requests to other peers, and return it."""
         found = self._window.find(now)
         if found is None:
             return None
@@ -188,12 +185,12 @@ class BodyAsking:
         return found[0]
 
     def _release(self, peer: PeerId, block_hash: bytes) -> None:
-        """Let others bring a body that a peer is slow with; what it was asked for is welcome all the same."""
+        """Allow a body assigned to `peer` to be requested elsewhere. A late reply is still accepted."""
         download = self.downloads.get(block_hash)
         if download is not None and download.owner == peer:
             download.owner = None
 
     def _answered(self, peer: PeerId, block_hash: bytes) -> None:
-        """Note that a peer owes nothing for a block any more."""
+        """Remove a peer's pending request for a block body."""
         self._release(peer, block_hash)
         del self._peers[peer].in_flight[block_hash]

@@ -1,8 +1,7 @@
-"""How many bytes of bodies may be under way at a time, whatever the number of peers: a pure rule.
+"""Limits the total size of the block bodies being downloaded, across all peers.
 
-A body counts whole while it is asked for, once its leaves said how large it is, and as one chunk before that. A body
-that nobody is asked for counts as what came of it: it waits for its turn, lowest first, and the rest of it is not
-asked for while there is no room. One body is always let through, however large.
+A requested body counts with its full size, or as one chunk while its size is unknown. A partial body with no
+pending request counts with the bytes received so far. One body is always allowed, however large.
 """
 
 from __future__ import annotations
@@ -14,27 +13,27 @@ from ..wire.limits import CHUNK_BYTES
 from .assembly import BodyAssembly
 
 UNKNOWN_BODY_BYTES: Final = CHUNK_BYTES
-"""What a body counts as before its size is known: what one answer brings."""
+"""Size assumed for a body until its real size is known: the most that one reply can carry."""
 
 
 def expected_bytes(assembly: BodyAssembly) -> int:
-    """Return what a body will take when all of it is here."""
+    """Return the full size of a block body, or an estimate if its size is not yet known."""
     return UNKNOWN_BODY_BYTES if assembly.leaves is None else assembly.byte_count
 
 
 class BodyBudget:
-    """The bound on the bytes of all bodies under way."""
+    """Enforces the limit on the total bytes of block bodies being downloaded."""
 
     def __init__(
         self, assemblies: Mapping[bytes, BodyAssembly], asked: Container[bytes], limit_bytes: int
     ) -> None:
-        """`assemblies`: the bodies that are put together, by block; `asked`: those of them that somebody is asked for."""
+        """`assemblies` maps block hashes to partial bodies; `asked` has the hashes with a pending request."""
         self._assemblies = assemblies
         self._asked = asked
         self._limit_bytes = limit_bytes
 
     def has_room(self, assembly: BodyAssembly) -> bool:
-        """Tell whether (more of) a body may be asked for."""
+        """Return whether this body can be requested without exceeding the byte limit."""
         total, others = expected_bytes(assembly), 0
         for block_hash, other in self._assemblies.items():
             if other is assembly:

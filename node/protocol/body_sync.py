@@ -1,6 +1,6 @@
-"""Bodies: what comes of them is put together, until whole blocks leave as `BlockReady`.
+"""Assembles block bodies from peers' replies and emits each complete block as `BlockReady`.
 
-Owns the answers of peers, and announced blocks, which are rebuilt from the mempool. Whom to ask is `body_asking`'s.
+Newly announced blocks are rebuilt from the mempool where possible. `body_asking` schedules the requests.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .sync_peer import Ask, ChainPort, SyncLimits, SyncPeer, blame
 
 
 class BodySync(BodyAsking):
-    """Asks peers for bodies, and puts together what they and the mempool have."""
+    """Downloads block bodies, combining peers' replies with statements that the node already has."""
 
     def __init__(
         self,
@@ -31,7 +31,7 @@ class BodySync(BodyAsking):
         limits: SyncLimits,
         counts: RelayCounts,
     ) -> None:
-        """``source`` finds statements that are here already, by leaf."""
+        """`source` looks up a locally available statement by its leaf hash."""
         super().__init__(chain, peers, limits, counts)
         self._source = source
         self.assemblies, self.asked = self.downloads.assemblies, self.downloads.owners
@@ -41,7 +41,7 @@ class BodySync(BodyAsking):
     def on_announced(
         self, peer: PeerId, node: HeaderNode, sealed: SealedHeader, message: AnnounceBlock, now: float
     ) -> list[Action]:
-        """Put an announced block together at once, or let it wait for its turn."""
+        """Start assembling an announced block now if possible; otherwise leave it to the download schedule."""
         self._counts.announcements_known += node.has_body or node.hash in self.downloads.ready
         has_list = bool(message.leaves) or message.byte_count == 0
         if not self._takes_announced(node):
@@ -57,7 +57,7 @@ class BodySync(BodyAsking):
                 assembly.set_leaves(message.leaves, message.byte_count)
             except RuleViolation as error:
                 if not message.leaves:
-                    return self.schedule(now)  # an announcement without leaves of a body that has some
+                    return self.schedule(now)  # a header-only announcement of a non-empty block
                 return [blame(peer, error)]
             assembly.fill(self._source)
         self.downloads[node.hash] = download
@@ -71,7 +71,7 @@ class BodySync(BodyAsking):
     def _ask_for_leaves(
         self, peer: PeerId, node: HeaderNode, sealed: SealedHeader, now: float
     ) -> list[Action]:
-        """Ask who announced a block by its header alone for its leaves: most statements are likely to be here."""
+        """Request the leaf hashes of a block announced by header only; its statements are probably in the mempool."""
         state = self._peers[peer]
         is_better = node.chainwork > self._chain.tree.tip.chainwork
         has_room = len(state.in_flight) < self._limits.in_flight_per_peer
@@ -81,14 +81,14 @@ class BodySync(BodyAsking):
         return [self._ask_leaves(peer, sealed, now)]
 
     def _is_waited_for(self, download: Download, block_hash: bytes) -> bool:
-        """Tell whether somebody has to bring more of a body than its leaves, which are here."""
+        """Return whether a request for this block's statements, not just its leaf hashes, is pending."""
         if download.owner is None:
             return False
         ask = self._peers[download.owner].in_flight.get(block_hash)
         return ask is None or not ask.is_leaves
 
     def _takes_announced(self, node: HeaderNode) -> bool:
-        """Tell whether an announced block is put together at once, and not in its turn."""
+        """Return whether an announced block should be assembled now, ahead of the download schedule."""
         assemblies, ready = self.downloads.assemblies, self.downloads.ready
         return not (
             node.has_body
@@ -99,16 +99,16 @@ class BodySync(BodyAsking):
             or (node.hash not in assemblies and len(assemblies) >= self._limits.assemblies)
         )
 
-    # Answers.
+    # Replies.
 
     def on_body_chunk(self, peer: PeerId, message: BodyChunk, now: float) -> list[Action]:
-        """Check a chunk against the header and its leaves; ask for the rest or finish the block."""
+        """Verify and add a received chunk of a block body, then request the rest or finish the block."""
         state = self._peers[peer]
         ask = state.in_flight.get(message.block_hash)
         is_expected = ask is not None and message.start == ask.start
         if not is_expected and state.take_overdue(message.block_hash, message.start):
             state.on_answer(now, self._limits)
-            return []  # came after its deadline; it was asked for again, perhaps of somebody else
+            return []  # a late reply; the chunk has been requested again
         if ask is None or ask.start is None:
             return []
         self._answered(peer, message.block_hash)
@@ -133,11 +133,11 @@ class BodySync(BodyAsking):
         return self._go_on(peer, ask, now)
 
     def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
-        """Check the leaves of a body against its header; ask for what is not here, or finish the block."""
+        """Verify a body's leaf hashes against its header, then request missing statements or finish the block."""
         ask = self._peers[peer].in_flight.get(message.block_hash)
         self._counts.block_bytes += leaves_bytes(len(message.leaves))
         if ask is None or not ask.is_leaves:
-            return []  # came after its deadline
+            return []  # a late reply
         self._answered(peer, message.block_hash)
         assembly = _wanted(ask)
         if assembly is not None:
@@ -150,7 +150,7 @@ class BodySync(BodyAsking):
         return self._go_on(peer, ask, now)
 
     def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
-        """Give statements that came, with checked payloads, to the bodies that wait for them."""
+        """Add received statements to the partial block bodies that lack them. The caller checks payloads."""
         state, leaves = self._peers.get(peer), {item.leaf for item in statements}
         asks = {} if state is None else state.in_flight
         answered = {item: ask for item, ask in asks.items() if not leaves.isdisjoint(ask.leaves)}
@@ -170,7 +170,7 @@ class BodySync(BodyAsking):
         return actions + (self.schedule(now) if actions else [])
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
-        """A peer lacks something: ask another one, or for the body instead of statements of it."""
+        """Handle `NotFound`: try another peer for a body, or request a body chunk instead of single statements."""
         state = self._peers[peer]
         if message.missing is not Missing.STATEMENT:
             for block_hash in message.hashes:
@@ -189,15 +189,15 @@ class BodySync(BodyAsking):
         return actions
 
     def _go_on(self, peer: PeerId, ask: Ask, now: float, *, whole: bool = False) -> list[Action]:
-        """A peer answered: hand the body out if it is complete, or ask for the rest unless somebody else was asked.
+        """After a peer's reply, emit the block if it is complete, or request the rest unless another peer has the job.
 
-        `whole`: ask for a chunk, whatever is missing.
+        With `whole`, the rest is requested as a chunk, even if few statements are missing.
         """
         state, assembly, download = self._peers[peer], _wanted(ask), ask.download
         since = ask.since + state.clock.waited(ask.asked)
         state.on_answer(now, self._limits, asked=ask.asked, whole=assembly is not None and assembly.is_whole)
         if assembly is None or download is None:
-            return self.schedule(now)  # somebody else completed the body, or spoilt it
+            return self.schedule(now)  # another peer completed the body or sent invalid data for it
         if done := self._finish(download, peer, now):
             return done + self.schedule(now)
         if download.owner is not None or not self._budget.has_room(assembly):
@@ -205,7 +205,7 @@ class BodySync(BodyAsking):
         return [self._ask(peer, download, assembly, now, since=since, whole=whole)]
 
     def _finish(self, download: Download, peer: PeerId, now: float) -> list[Action]:
-        """Hand a body out if all of it is here."""
+        """Return a `BlockReady` action if the body is complete, and otherwise no actions."""
         assembly = download.assembly
         block = None if assembly is None else assembly.block()
         if assembly is None or block is None:
@@ -214,12 +214,12 @@ class BodySync(BodyAsking):
         self._counts.statements_reused += assembly.reused
         return [self._hand_out(download, block, peer, now)]
 
-    # The chain's moves.
+    # Feedback from the chain.
 
     def on_refused(self, block_hash: bytes) -> None:
-        """A finished block was not taken: when that was not the header's fault, its body is asked for again.
+        """Download a rejected block's body again, unless the block has been marked invalid.
 
-        That holds for an empty one too, which would else be handed out and refused without end.
+        An empty body is requested too; otherwise it would be rebuilt and rejected in an endless loop.
         """
         if block_hash not in self.downloads.ready:
             return
@@ -228,14 +228,14 @@ class BodySync(BodyAsking):
             self.downloads[block_hash] = self.downloads.begun(sealed)
 
     def is_settled(self, block_hash: bytes) -> bool:
-        """Tell whether a block is here, refused, or not known any more."""
+        """Return whether a block needs no download because it is stored, invalid or no longer in the tree."""
         node = self._chain.tree.get(block_hash)
         return node is None or node.has_body or node.invalid
 
     def forget_settled(self, now: float) -> PeerId | None:
-        """Let go of blocks that are here, refused, not wanted any more, or that nobody could connect.
+        """Discard downloads of blocks that are stored, invalid, no longer needed, or not connected in time.
 
-        Returns the peer that brought the block which is the tip now, once.
+        Returns the peer that delivered the current tip, if that download is among those discarded.
         """
         brought: PeerId | None = None
         wanted = {node.hash for node in self.paths.windows(self._peers.values())}
@@ -253,5 +253,5 @@ class BodySync(BodyAsking):
 
 
 def _wanted(ask: Ask) -> BodyAssembly | None:
-    """Return the body that an answer is for, unless it was completed or spoilt meanwhile."""
+    """Return the partial body that a request was for, or None if it has since been completed or discarded."""
     return None if ask.download is None else ask.download.assembly

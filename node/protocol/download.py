@@ -1,6 +1,6 @@
-"""One body on its way: from the first question for it until its block is connected.
+"""Tracks each block body from its first request until the block is connected.
 
-Owns the life of each, and the table of all. Who is asked for what is decided by `body_asking`.
+This module only stores the state; `body_asking` decides what to request from which peer.
 """
 
 from __future__ import annotations
@@ -19,57 +19,56 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReadyBlock:
-    """A finished block that is being connected."""
+    """A fully downloaded block that is waiting to be connected to the chain."""
 
     deadline: float
-    """When it is given up."""
+    """Monotonic time at which the download is discarded if the block is still not connected."""
     size_bytes: int
     peer: PeerId
-    """Who completed it."""
+    """The peer that delivered the last part of the body."""
 
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class Download:
-    """A body that is put together, and then handed out to be connected."""
+    """The download state of one block body: first being assembled, then waiting to be connected."""
 
     assembly: BodyAssembly | None
-    """None once it was handed out, or a peer spoilt it: what is still owed for it is of no use."""
+    """The partial body. None once it is complete or was discarded, after which replies for it are ignored."""
     owner: PeerId | None = None
-    """Who has to bring the rest. Others may owe an answer, too: they were too slow."""
+    """The peer currently responsible for the rest of the body. Slower peers may have requests pending too."""
     ready: ReadyBlock | None = None
 
     @property
     def size_bytes(self) -> int:
-        """Size of the body, 0 as long as it is not known."""
+        """Size of the body, or 0 if it is unknown."""
         return 0 if self.assembly is None else self.assembly.byte_count
 
 
 class Downloads(dict[bytes, Download]):
-    """Every body under way, by its block's hash."""
+    """All block body downloads in progress, by block hash."""
 
     def __init__(self) -> None:
-        """Start with none."""
         super().__init__()
         self.assemblies: Mapping[bytes, BodyAssembly] = _Part(self, attrgetter("assembly"))
-        """Those that are put together."""
+        """Live view of the bodies still being assembled, by block hash."""
         self.owners: Mapping[bytes, PeerId] = _Part(self, attrgetter("owner"))
-        """Those that somebody has to bring."""
+        """Live view of the peer responsible for each requested body, by block hash."""
         self.ready: Mapping[bytes, ReadyBlock] = _Part(self, attrgetter("ready"))
-        """Those that are being connected."""
+        """Live view of the complete blocks waiting to be connected, by block hash."""
 
     def begun(self, sealed: SealedHeader) -> Download:
-        """Return the download of a block's body; a new one is not in the table yet."""
+        """Return the existing download for a header, or a new one that the caller must add to the table."""
         return self.get(sealed.hash) or Download(assembly=BodyAssembly(sealed))
 
     def drop(self, block_hash: bytes) -> None:
-        """Forget a body; whatever is still owed for it is of no use."""
+        """Discard a download, so that later replies for it are ignored."""
         found = self.pop(block_hash, None)
         if found is not None:
             found.assembly = None
 
 
 class _Part(Mapping[bytes, T], Generic[T]):
-    """One attribute of all downloads that have it, as it is at the moment."""
+    """A live, read-only mapping from block hash to one attribute of `Download`, omitting None values."""
 
     def __init__(self, downloads: Downloads, pick: Callable[[Download], T | None]) -> None:
         self._downloads = downloads
@@ -92,11 +91,11 @@ class _Part(Mapping[bytes, T], Generic[T]):
         return sum(1 for _ in self)
 
     def items(self) -> ItemsView[bytes, T]:
-        """Look at each download once."""
+        """Return a view of the items that reads each download only once."""
         return _Items(self)
 
     def each(self) -> Iterator[tuple[bytes, T]]:
-        """Yield the blocks' hashes with the attribute."""
+        """Yield `(block hash, attribute value)` for each download whose attribute is not None."""
         for block_hash, download in self._downloads.items():
             value = self._pick(download)
             if value is not None:

@@ -1,14 +1,16 @@
-"""Keys that said two things in one place: counted and shown, never punished.
+"""Detects equivocation: one key signing two blocks, or two statements, for the same position.
 
-A *block equivocation*: one key sealed two blocks on one parent. A *statement equivocation*: one author signed two
-statements (two ids) with one sequence, of which each could still be sealed when the other was first seen here. A
-`cancel` is no part of it, since giving up a sequence is what it is for, nor is what the pool dropped for a rule. All the
-same an honest key can be counted: a miner that lost its newest block in a power cut seals another one on the same parent,
-and so do two machines with one key. That is why nothing follows from it but what people make of it.
+A block equivocation is two blocks with the same producer and parent. A statement equivocation is two
+statements with the same author and sequence number, each still valid when the other was first seen. `cancel`
+statements are exempt, because replacing a statement is their purpose, and so are statements that the mempool
+dropped as invalid.
 
-Owns the counts, the evidence (two hashes for each place, up to a number of places for a key, for the keys that did it
-last), and a bounded memory of statements that were seen. What is handed over was checked: headers with work and seal,
-statements with a signature that verifies.
+Equivocations are counted and reported but never punished, because honest keys can cause them: a miner that
+lost its newest block in a power cut mines another on the same parent, and so do two machines that share a
+key.
+
+The evidence and the cache of seen statements are bounded by `EquivocationLimits`. Callers must first verify
+the proof of work and signature of a header, and the signature of a statement.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from ..wire.limits import MAX_EQUIVOCATIONS_PER_KEY, MAX_EQUIVOCATORS, MAX_STATE
 
 
 class EquivocationKind(StrEnum):
-    """What there are two of."""
+    """Whether a key signed two conflicting blocks or two conflicting statements."""
 
     BLOCK = "block"
     STATEMENT = "statement"
@@ -33,25 +35,25 @@ class EquivocationKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Equivocation:
-    """Two things that one key said in one place."""
+    """Evidence that one key signed two blocks with the same parent, or two statements with the same sequence."""
 
     kind: EquivocationKind
     key: bytes
-    """Ledger key, 32 bytes."""
+    """The signer's 32-byte public key."""
     number: int
     """Height of both blocks, or sequence of both statements."""
     parent: bytes
     """Hash of both blocks' parent; empty for statements."""
     first: bytes
-    """Block hash or statement id of the one that was here before."""
+    """Hash of the block, or id of the statement, that this node saw first."""
     second: bytes
     at_ms: int
-    """When the second one came, Unix milliseconds."""
+    """Arrival time of the second block or statement, in Unix milliseconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EquivocationCounts:
-    """Places since the node started."""
+    """Numbers of block and statement equivocations detected since the node started."""
 
     blocks: int = 0
     statements: int = 0
@@ -59,65 +61,64 @@ class EquivocationCounts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EquivocationLimits:
-    """Policy; what is beyond it is not looked at."""
+    """Memory limits of equivocation detection. Equivocations beyond them go unrecorded."""
 
     keys: int = MAX_EQUIVOCATORS
-    """Keys whose evidence is kept; those that did it longest ago go first."""
+    """Most keys for which evidence is kept. The key that equivocated least recently is evicted first."""
     per_key: int = MAX_EQUIVOCATIONS_PER_KEY
-    """Places that are counted of one of these keys."""
+    """Most equivocations recorded for one key."""
     seen: int = MAX_STATEMENTS_SEEN
-    """Statements that are remembered, the oldest go first."""
+    """Most statements remembered for comparison. The oldest are evicted first."""
 
 
 DEFAULT_LIMITS = EquivocationLimits()
 
 _Place = tuple[EquivocationKind, int, bytes]
-"""Kind, height or sequence, parent."""
+"""The position that a key signed twice: kind, height or sequence number, and parent hash."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Seen:
-    """A statement that was seen, and for which block (the one that holds it, or the next one)."""
+    """A remembered statement. `height` is that of its block, or of the next block if it was unconfirmed."""
 
     id: bytes
     valid_until: int
     height: int
 
     def stands_with(self, other: _Seen) -> bool:
-        """Tell whether each could be sealed when the other was first seen."""
+        """Return whether each of two statements was still unexpired when the other was first seen."""
         return self.valid_until >= other.height and other.valid_until >= self.height
 
 
 class Equivocations:
-    """The keys that said two things in one place, with the evidence."""
+    """Detects keys that sign two blocks or statements for the same position, and keeps the evidence."""
 
     def __init__(self, limits: EquivocationLimits = DEFAULT_LIMITS) -> None:
-        """Start with nothing seen."""
         self._limits = limits
         self._keys: OrderedDict[bytes, dict[_Place, Equivocation]] = OrderedDict()
-        """Who did it last is last."""
+        """Evidence by key, with the most recent offender last."""
         self._seen: OrderedDict[tuple[bytes, int], _Seen] = OrderedDict()
-        """By author and sequence."""
+        """Recently seen statements, by author and sequence number."""
         self.counts = EquivocationCounts()
         self.on_found: Callable[[Equivocation], None] = lambda _found: None
-        """Told of each place, once."""
+        """Callback that is called once for each new equivocation."""
 
     def __len__(self) -> int:
-        """Return how many keys there is evidence of."""
+        """Return the number of keys with recorded equivocations."""
         return len(self._keys)
 
     def of(self, key: bytes) -> Sequence[Equivocation]:
-        """Return the evidence of one key, oldest first."""
+        """Return the recorded equivocations of one key, oldest first."""
         return tuple(self._keys.get(key, {}).values())
 
     def all(self) -> Sequence[tuple[bytes, Sequence[Equivocation]]]:
-        """Return the evidence of all keys, those that did it last first."""
+        """Return each key with its recorded equivocations, most recent offender first."""
         return [(key, tuple(found.values())) for key, found in reversed(self._keys.items())]
 
     # Blocks.
 
     def on_header(self, node: HeaderNode, now_ms: int) -> Equivocation | None:
-        """Look at a header of the tree, whose older siblings came before it."""
+        """Record and return an equivocation if a new header has an earlier sibling from the same producer."""
         other = node.older_sibling
         while other is not None and other.producer != node.producer:
             other = other.older_sibling
@@ -138,15 +139,15 @@ class Equivocations:
     # Statements.
 
     def is_suspect(self, statement: Statement, height: int) -> bool:
-        """Tell whether a statement whose signature nobody checked would be a new equivocation if that verifies.
+        """Return whether an unverified statement would be a new equivocation, should its signature be valid.
 
-        `height`: of the block that holds it, or of the next block.
+        `height` is that of the block containing the statement, or of the next block if it is unconfirmed.
         """
         held = self._conflict(statement, height)
         return held is not None and self._has_room(statement.author, _place(statement))
 
     def on_statement(self, statement: Statement, *, height: int, now_ms: int) -> Equivocation | None:
-        """Take a statement whose signature verifies; `height` as in :meth:`is_suspect`."""
+        """Remember a verified statement, and return the equivocation it causes, if any. See `is_suspect` for `height`."""
         if self.knows(statement) or statement.header.kind is Kind.CANCEL:
             return None
         held = self._conflict(statement, height)
@@ -166,19 +167,19 @@ class Equivocations:
         )
 
     def knows(self, statement: Statement) -> bool:
-        """Tell whether this very statement is the one that is remembered for its place."""
+        """Return whether this statement is the one remembered for its author and sequence number."""
         seen = self._seen.get((statement.author, statement.sequence))
         return seen is not None and seen.id == statement.id
 
     def forget(self, places: Iterable[tuple[bytes, int, bytes]]) -> None:
-        """Let go of statements (author, sequence, id) that no block can hold any more: another may take their place."""
+        """Forget statements, given as (author, sequence, id), that became invalid and may be replaced freely."""
         for author, sequence, statement_id in places:
             seen = self._seen.get((author, sequence))
             if seen is not None and seen.id == statement_id:
                 del self._seen[author, sequence]
 
     def _conflict(self, statement: Statement, height: int) -> _Seen | None:
-        """Return the other statement that is remembered for the same place, if both can stand."""
+        """Return a different remembered statement with the same author and sequence, if their validity overlaps."""
         if statement.header.kind is Kind.CANCEL:
             return None
         seen = self._seen.get((statement.author, statement.sequence))
@@ -190,13 +191,13 @@ class Equivocations:
         key = (statement.author, statement.sequence)
         old, new = self._seen.get(key), _seen(statement, height)
         if old is not None and (old.id == new.id or old.valid_until > new.valid_until):
-            return  # the one that can be sealed for longer is the one to compare with
+            return  # keep the statement that expires later
         self._seen[key] = new
         self._seen.move_to_end(key)
         while len(self._seen) > self._limits.seen:
             self._seen.popitem(last=False)
 
-    # Inside.
+    # Recording.
 
     def _has_room(self, key: bytes, place: _Place) -> bool:
         found = self._keys.get(key, {})

@@ -1,6 +1,7 @@
-"""Of which blocks the images are to be looked for, and when: the newest first, and again later what nobody had.
+"""Schedules, by block height, the searches for image files that this node lacks.
 
-Owns heights and times, and knows neither peers nor files.
+The newest blocks come first, and files that no peer had are retried with exponential backoff. `file_fetch`
+does the fetching.
 """
 
 from __future__ import annotations
@@ -10,20 +11,23 @@ from heapq import nlargest
 from typing import Final
 
 UPLOAD_SECONDS: Final = 10.0
-"""Age of a block at which its images are looked for: its producer uploads them until then, and asking would slow that."""
+"""Age that a block must reach before its images are fetched, so as not to slow the producer's upload."""
 FIRST_PAUSE_SECONDS: Final = 0.5
 SECONDS_PER_FILE: Final = 1e-3
-"""What a producer gets to upload an image. Also the shortest pause for each that a block lacks, since a look asks the disk for
-all of them, here and at the peers."""
+"""Time allowed for a producer to upload one image.
+
+It is also the minimum retry delay per missing file, because a search checks the disk for each, here and on
+the peers.
+"""
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
-"""Without a new file, over some two hours. Who uploads images does it before that."""
+"""Most consecutive fruitless searches for a block's images. They span about two hours, enough for any upload."""
 NEWS_TOGETHER_SECONDS: Final = 1.0
-"""New blocks that are due so soon after others are looked at with them."""
+"""New blocks whose searches are due within this time of each other are searched together."""
 NEWEST: Final = 16
-"""Blocks that are looked at again for a new peer; the others wait for their time."""
+"""Number of recent blocks whose missing images are searched for again as soon as a new peer connects."""
 RESTING_MAX: Final = 1_024
-"""Blocks with missing images that are remembered; the lowest are forgotten."""
+"""Most blocks kept waiting for a retry. Beyond this, the lowest are forgotten."""
 
 
 @dataclass(slots=True)
@@ -31,24 +35,23 @@ class _Rest:
     due: float
     tries: int
     left: int
-    """Files that are missing."""
+    """Number of the block's image files that are still missing."""
 
 
 class FileAgenda:
     """Schedules the blocks whose images are fetched next. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        """Start with nothing to do."""
         self._news: list[tuple[float, int, int]] = []
-        """When new blocks are to be looked at, and their lowest and highest height; ascending in all three."""
+        """New blocks awaiting their first search, as (due time, lowest height, highest height), all ascending."""
         self._ranges: list[tuple[int, int]] = []
-        """Lowest and highest height of blocks that nobody looked at yet; the newest range is the last one."""
+        """Height ranges (lowest, highest) that are ready for their first search, with the newest range last."""
         self._resting: dict[int, _Rest] = {}
         self._tries: dict[int, int] = {}
-        """Of the blocks that are being looked for."""
+        """Number of fruitless searches so far for each block being searched now, by height."""
 
     def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
-        """Look at new blocks once the last one has its age; those before them wait no longer than they do."""
+        """Schedule new blocks for when the highest is `UPLOAD_SECONDS` old. Earlier blocks are due no later."""
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
         self._news = [
             (min(due, before), low, min(high, lowest - 1)) for before, low, high in self._news if low < lowest
@@ -58,7 +61,7 @@ class FileAgenda:
         self._news.append((due, lowest, highest))
 
     def take_news(self, now: float) -> bool:
-        """Turn to the new blocks for which it is time; tell whether there are any."""
+        """Queue the new blocks whose search is now due, and return whether there were any."""
         ready = [item for item in self._news if item[0] <= now]
         del self._news[: len(ready)]
         for _, lowest, highest in ready:
@@ -66,7 +69,7 @@ class FileAgenda:
         return bool(ready)
 
     def on_blocks(self, lowest: int, highest: int) -> None:
-        """Look at new blocks, or at those that took the place of others."""
+        """Queue a range of heights for an image search, replacing all entries from `lowest` upwards."""
         for height in [height for height in self._resting if height >= lowest]:
             del self._resting[height]
         below = [(low, min(high, lowest - 1)) for low, high in self._ranges if low < lowest]
@@ -75,7 +78,7 @@ class FileAgenda:
         self._ranges = [*below, (lowest, highest)]
 
     def on_searched(self, height: int, *, got: int, left: int, now: float) -> None:
-        """Note what came of a search; what is missing is looked for again, soon if there was something."""
+        """Record the result of a search, and schedule a retry if files are `left`. Progress resets the backoff."""
         tries = 0 if got else self._tries.get(height, 0) + 1
         self._tries.pop(height, None)
         if not left or tries > TRIES_MAX:
@@ -84,9 +87,10 @@ class FileAgenda:
         self._rest(height, pause, tries=tries, left=left, now=now)
 
     def leaves_time(self, height: int, *, missing: int, age: float, now: float) -> bool:
-        """Tell whether a block's images may still be on their way to a node; it is then looked at again later.
+        """Postpone a block's search if its images may still be uploading, and return whether it was postponed.
 
-        Those of several blocks come one after the other, so each block has the time of all.
+        Blocks are uploaded one after another, so the time allowed covers the missing files of all waiting
+        blocks.
         """
         coming = missing + sum(rest.left for rest in self._resting.values() if not rest.tries)
         pause = min(SECONDS_PER_FILE * coming, PAUSE_SECONDS_MAX) - age
@@ -105,33 +109,33 @@ class FileAgenda:
             del self._resting[min(self._resting)]
 
     def on_peer(self, now: float) -> None:
-        """Look again at the newest blocks at once: somebody came who may have what the others lack."""
+        """Make the retries of the newest blocks due now, because a new peer may have their missing files."""
         for height in nlargest(NEWEST, self._resting):
             self._resting[height].due = now
 
     def forget(self, below: int) -> None:
-        """Look at no block below a height: there is no room for its images."""
+        """Cancel the searches for all blocks below a height, because there is no disk space for their images."""
         self._ranges = [(max(low, below), high) for low, high in self._ranges if high >= below]
         self._resting = {height: rest for height, rest in self._resting.items() if height >= below}
 
     def next_due(self, now: float) -> int | None:
-        """Take out the highest block that is to be looked at again now."""
+        """Remove and return the highest block height whose retry is due, if any."""
         height = max((height for height, rest in self._resting.items() if rest.due <= now), default=None)
         if height is not None:
             self._tries[height] = self._resting.pop(height).tries
         return height
 
     def next_range(self) -> tuple[int, int] | None:
-        """Take out the newest blocks that nobody looked at yet, as lowest and highest height."""
+        """Remove and return the newest range of heights that has not been searched yet, as (lowest, highest)."""
         return self._ranges.pop() if self._ranges else None
 
     def put_back(self, lowest: int, highest: int) -> None:
-        """Leave the rest of a range for later."""
+        """Return the unsearched part of a range of heights to the queue."""
         if lowest <= highest:
             self._ranges = sorted([*self._ranges, (lowest, highest)])
 
     def seconds_until_next(self, now: float) -> float | None:
-        """Return how long there is nothing to do; None when there is nothing at all."""
+        """Return the time until the next search is due, or None if none is scheduled."""
         if self._ranges:
             return 0.0
         times = [*(rest.due for rest in self._resting.values()), *(due for due, _, _ in self._news)]

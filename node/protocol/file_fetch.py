@@ -1,9 +1,10 @@
-"""Fetching the image files of public batches from peers, as a state machine.
+"""Fetches image files from peers, as a state machine without I/O.
 
-Owns which peers were asked what they hold, who owes which files, and the check of what comes: a file is handed on only
-if its SHA-256 is one that was wanted. What is wanted, and where files are kept, is up to whoever drives it.
+The caller lists the files that it wants. This module asks peers which of them they have, requests them, and
+accepts a file only if its SHA-256 is one that was requested. The caller stores the results.
 
-A peer owes one answer at a time, and few peers owe one, so that blocks and statements never wait behind many images.
+Each peer has at most one pending request, and only a few peers have one at a time, so that blocks and
+statements never queue behind many images.
 """
 
 from __future__ import annotations
@@ -27,92 +28,92 @@ from .actions import Action, PeerId, Punish, Send
 from .answer_clock import AnswerClock
 
 BAD_FILE = "bad-file"
-"""What a peer is punished for that sends other bytes than those of the files that it was asked for."""
+"""The reason for punishing a peer whose reply does not contain the requested files."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchLimits:
-    """Policy of fetching; times in seconds."""
+    """Limits and timeouts for fetching image files. Times are in seconds."""
 
     peers_asked: int = FILE_PEERS_ASKED
     requests: int = MAX_FILE_REQUESTS
-    """Peers that owe files at a time."""
+    """Most peers with a pending file request at one time."""
     first_request: int = 64
-    """Files that a peer is asked for at first; later twice as many as it sent last."""
+    """Number of files in the first request to a peer. Later requests ask for twice as many as it last sent."""
     held_timeout: float = 10.0
-    """For the answer to what a peer holds."""
+    """Timeout for a peer's reply to `GetHeldFiles`."""
     files_timeout: float = 30.0
-    """For files; later they are asked of others. What the peer was asked for before does not count."""
+    """Timeout for a peer's reply to `GetFiles`, not counting time queued behind earlier requests."""
 
 
 DEFAULT_LIMITS = FetchLimits()
 
 Place = tuple[bytes, int]
-"""Where a list of images begins: hash of the block, and number of the image in it."""
+"""Identifies a list of wanted files by block hash and the index of its first image in that block."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WantedFiles:
-    """Some images of a block, counted as in `GetHeldFiles`, of which files are missing here."""
+    """The image files that this node lacks from one range of a block's images, indexed as in `GetHeldFiles`."""
 
     block_hash: bytes
     start: int
     height: int
     time_s: int
-    """Of the block, Unix time: what is older makes room first."""
+    """The block's Unix time. Files of older blocks are evicted first."""
     missing: Mapping[int, bytes]
-    """File hashes by the number of the image, from `start` on; none twice."""
+    """Distinct hashes of the missing files, by image index relative to `start`."""
     private: frozenset[bytes] = frozenset()
-    """Those of private batches, which are wanted encrypted."""
+    """Hashes of the missing files that belong to private batches and are therefore encrypted."""
     is_single: bool = False
-    """One file that somebody waits for: every peer is asked for it, without being asked first what it holds."""
+    """Whether this is one file that a client is waiting for. Peers are then asked without `GetHeldFiles` first."""
 
     @property
     def place(self) -> Place:
-        """Where the list begins; a single file stands for itself."""
+        """The key of this search: block hash and start index, or the file hash for a single file."""
         return (self.missing[0], -1) if self.is_single else (self.block_hash, self.start)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fetched:
-    """What came of a block's lists of wanted files, or of a single file, when nobody has more of them."""
+    """The result of a finished search for a block's files or a single file: how many arrived and how many are left."""
 
     wanted: WantedFiles
-    """The single file, or the list that ended last."""
+    """The request for the single file, or the last of the block's lists to finish."""
     got: int
     left: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delivery:
-    """Files that came and are what they should be."""
+    """Files received from a peer whose hashes have been verified."""
 
     wanted: WantedFiles
-    """The list that they are of."""
+    """The list of wanted files that this delivery belongs to."""
     files: Mapping[bytes, bytes]
-    """By hash."""
+    """File contents by SHA-256 hash."""
 
 
 @dataclass(slots=True, kw_only=True)
 class _Search:
-    """A list of wanted files, and who may have them."""
+    """The state of the search for one list of wanted files."""
 
     wanted: WantedFiles
     missing: dict[int, bytes]
     asked: set[int] = field(default_factory=set)
-    """Those that somebody owes."""
+    """Indexes of the images with a pending request."""
     held: dict[PeerId, set[int]] = field(default_factory=dict)
-    """What peers say that they have of it."""
+    """Indexes of the wanted images that each peer claims to have."""
     questions: dict[PeerId, float] = field(default_factory=dict)
-    """Who was asked what it holds, and when."""
+    """Send time of each unanswered `GetHeldFiles`, by peer."""
 
     def of(self, peer: PeerId, most: int) -> dict[bytes, int]:
-        """Return files that a peer has and nobody owes, by hash."""
+        """Return up to `most` missing, unrequested files that a peer has, as a map from hash to image index."""
         free = ((name, item) for item, name in self.missing.items() if self.is_free(peer, item))
         return dict(islice(free, most))
 
     def is_free(self, peer: PeerId, item: int) -> bool:
-        """Tell whether a peer has a file that is missing here, and nobody owes it."""
+        """Return whether image `item` is missing, not yet requested, and available from `peer`."""
         return item in self.missing and item in self.held.get(peer, ()) and item not in self.asked
 
 
@@ -120,14 +121,14 @@ class _Search:
 class _Request:
     place: Place
     files: dict[bytes, int]
-    """In the order in which they were asked for."""
+    """Maps each requested file's hash to its image index, in request order."""
     asked: float
     is_late: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class _Part:
-    """The beginning of a file that is too large for one answer."""
+    """The part received so far of a file that is too large for one reply."""
 
     place: Place
     item: int
@@ -141,14 +142,14 @@ class _Peer:
     next_request: int
     request: _Request | None = None
     is_heard: bool = False
-    """Its last files are being kept: it is asked again after that."""
+    """Whether the peer's last reply is still being stored. It gets no new request until `on_kept`."""
     part: _Part | None = None
     seconds: float = 0.0
-    """That its last answer took."""
+    """Response time of the peer's last file request."""
 
     @property
     def is_late(self) -> bool:
-        """Whether it owes files that are no more waited for."""
+        """Whether the peer's pending file request has timed out."""
         return self.request is not None and self.request.is_late
 
 
@@ -158,34 +159,34 @@ class FileFetch:
     def __init__(
         self, clocks: Mapping[PeerId, AnswerClock] | None = None, limits: FetchLimits = DEFAULT_LIMITS
     ) -> None:
-        """`clocks`: of peers that are asked for other things, too."""
+        """`clocks` shares each peer's reply timing with block sync and statement relay."""
         self._clocks = {} if clocks is None else clocks
         self._limits = limits
         self._peers: dict[PeerId, _Peer] = {}
         self._searches: dict[Place, _Search] = {}
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
-        """Files that came, and that did not, of lists whose blocks have others that are being worked on; by height."""
+        """Totals (received, missing) of finished lists, by height, for blocks that still have unfinished lists."""
         self.finished: list[Fetched] = []
-        """Blocks and single files of which nobody has more; to be taken out by the driver."""
+        """Results of finished searches. The caller removes them from this list."""
 
     @property
     def searches(self) -> int:
-        """How many lists are being worked on."""
+        """Number of lists of wanted files being searched for."""
         return len(self._searches)
 
     @property
     def has_peers(self) -> bool:
-        """Whether there is anybody to ask."""
+        """Whether any connected peer can be asked for files."""
         return bool(self._peers)
 
     def on_connected(self, peer: PeerId) -> None:
-        """Know a peer that can be asked for files."""
+        """Add a peer that can be asked for files."""
         clock = self._clocks.get(peer) or AnswerClock()
         self._peers[peer] = _Peer(clock=clock, next_request=self._limits.first_request)
 
     def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
-        """Forget a peer, and ask others for what it owed."""
+        """Remove a peer, and send its pending file requests to other peers."""
         state = self._peers.pop(peer, None)
         if state is None:
             return []
@@ -197,7 +198,7 @@ class FileFetch:
         return self._ask(now)
 
     def want(self, wanted: WantedFiles, now: float) -> list[Action]:
-        """Look for missing files; what comes of it will be in `finished`."""
+        """Start searching for missing files. The result is eventually appended to `finished`."""
         search = _Search(wanted=wanted, missing=dict(wanted.missing))
         self._searches[wanted.place] = search
         if wanted.is_single:
@@ -208,31 +209,31 @@ class FileFetch:
         return [*(Send(peer, question) for peer in search.questions), *self._ask(now)]
 
     def _some_peers(self) -> Iterable[PeerId]:
-        """Return whom to ask, in turn when there are many."""
+        """Return the next peers to ask which files they have, rotating through all responsive peers."""
         peers = [peer for peer, state in self._peers.items() if not state.is_late]
         first = self._turn % max(len(peers), 1)
         self._turn = first + self._limits.peers_asked
         return islice((*peers[first:], *peers[:first]), self._limits.peers_asked)
 
     def drop(self, heights: range) -> None:
-        """Forget the lists of some blocks: their files have no room, or are wanted no more."""
+        """Cancel the searches for the blocks at these heights. Searches for single files continue."""
         for place, search in list(self._searches.items()):
             if search.wanted.height in heights and not search.wanted.is_single:
                 del self._searches[place]
         self._ended = {height: sums for height, sums in self._ended.items() if height not in heights}
 
     def on_held_files(self, peer: PeerId, message: HeldFiles, now: float) -> list[Action]:
-        """Take what a peer says that it has."""
+        """Record which wanted files a peer claims to have, and request some."""
         search = self._searches.get((message.block_hash, message.start))
         asked = None if search is None else search.questions.pop(peer, None)
         if search is None or asked is None:
-            return []  # it is too late
+            return []  # a late reply
         self._peers[peer].clock.on_answer(asked, now)
         search.held[peer] = {item for item in search.missing if _is_set(message.held, item)}
         return self._ask(now)
 
     def on_files(self, peer: PeerId, message: Files, now: float) -> tuple[list[Action], Delivery | None]:
-        """Take files, and return those that are still wanted. The peer is asked for more at `on_kept`."""
+        """Verify received files and return those still wanted. The peer gets its next request at `on_kept`."""
         state = self._peers[peer]
         request, state.request = state.request, None
         if request is None:
@@ -256,7 +257,7 @@ class FileFetch:
         return [], Delivery(wanted=search.wanted, files=got) if got else None
 
     def _read(self, state: _Peer, request: _Request, message: Files) -> dict[bytes, bytes]:
-        """Return the whole files of an answer; DecodeError when they are not those that were asked for."""
+        """Return a reply's complete files by hash. Raise `DecodeError` if they are not the requested files."""
         before, state.part = state.part, None
         strangers = [name for name in message.files if name not in request.files]
         if strangers:
@@ -286,7 +287,7 @@ class FileFetch:
         return dict((_checked(name, data),))
 
     def _note(self, peer: PeerId, state: _Peer, request: _Request, message: Files, search: _Search) -> None:
-        """Note what the answer says of what the peer holds: what it left out before the last one is not there."""
+        """Record that the peer lacks the files that its reply skipped, and set the size of its next request."""
         order = list(request.files)
         last = order.index(message.files[-1]) if message.files else len(order)
         lacks = {request.files[name] for name in order[:last] if name not in message.files}
@@ -294,14 +295,14 @@ class FileFetch:
         state.next_request = min(max(2 * len(message.files), 1), MAX_FILES_ASKED)
 
     def on_kept(self, peer: PeerId, now: float) -> list[Action]:
-        """Go on with a peer whose files are on disk."""
+        """Resume requests to a peer, now that the files it sent have been stored."""
         state = self._peers.get(peer)
         if state is not None:
             state.is_heard = False
         return self._ask(now)
 
     def on_tick(self, now: float) -> list[Action]:
-        """Give up on answers that do not come."""
+        """Expire timed-out requests, and ask other peers instead."""
         for search in self._searches.values():
             for peer, asked in list(search.questions.items()):
                 if now - asked - self._peers[peer].clock.waited(asked) >= self._limits.held_timeout:
@@ -318,15 +319,15 @@ class FileFetch:
         return self._ask(now)
 
     def _release(self, request: _Request) -> None:
-        """Let others be asked for what a request named."""
+        """Allow the files of a request to be requested from other peers."""
         search = self._searches.get(request.place)
         if search is not None:
             search.asked.difference_update(request.files.values())
 
     def _ask(self, now: float) -> list[Action]:
-        """Ask peers that owe nothing for files that nobody owes: single ones, then those of the newest blocks.
+        """Request unassigned files from idle peers: single files first, then those of the newest blocks.
 
-        Quick peers go first, so that slow ones do not take all places.
+        Fast peers are asked first, so that slow ones do not occupy every request slot.
         """
         actions: list[Action] = []
         order = sorted(
@@ -345,7 +346,7 @@ class FileFetch:
         return actions
 
     def _busy(self) -> int:
-        """Count the peers that owe files, or whose files are being kept. One that is late is no more waited for."""
+        """Count the peers with a pending request that has not timed out, or with a reply still being stored."""
         return sum(
             state.is_heard or (state.request is not None and not state.is_late)
             for state in self._peers.values()
@@ -364,7 +365,7 @@ class FileFetch:
         return (Send(peer, GetFiles(files=tuple(files), start=start)),)
 
     def _finish(self) -> None:
-        """Put aside the lists of which nobody has more."""
+        """End the searches that are complete or whose remaining files no peer has."""
         for place, search in list(self._searches.items()):
             free = search.missing.keys() - search.asked
             is_open = search.questions or search.asked or any(free & held for held in search.held.values())
@@ -374,7 +375,7 @@ class FileFetch:
             self._note_end(search)
 
     def _note_end(self, search: _Search) -> None:
-        """Note what came of a list. A block is finished with its last one, so that it is looked at again as a whole."""
+        """Record a finished list. A block is reported only after its last list, so that it is retried as a whole."""
         wanted, left = search.wanted, len(search.missing)
         got = len(wanted.missing) - left
         if not wanted.is_single:
@@ -399,7 +400,7 @@ def _is_set(held: bytes, item: int) -> bool:
 
 
 def set_bits(items: Iterable[int]) -> bytes:
-    """Return what `HeldFiles.held` says of the images with these numbers."""
+    """Encode image indexes as the bitmap of `HeldFiles.held`, most significant bit first."""
     held = bytearray()
     for item in items:
         held.extend(bytes(max(0, (item >> 3) + 1 - len(held))))

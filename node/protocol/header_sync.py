@@ -1,10 +1,11 @@
-"""Headers first: which headers each peer was asked for, which are worth storing, and what its chain is.
+"""Downloads block headers from peers and adds those of chains with enough work to the block tree.
 
-Owns header requests and their deadlines, and the chains of little work that are looked at before they are stored
-(`presync`). Headers go to the tree only from here. What becomes of bodies is `body_sync`'s.
+A chain with too little work so far goes through `presync` before any of it is stored. `body_sync` downloads
+the bodies.
 
-A message of headers is taken in two steps, since checking many seals takes a while: :meth:`HeaderSync.sift` says
-which of them are to be stored, at the cost of a hash or two each, and :meth:`HeaderSync.store` stores them.
+A `Headers` message is handled in two steps, so that the caller can verify signatures in between, which is
+slow. :meth:`HeaderSync.sift` selects the headers to store, for a hash or two each, and
+:meth:`HeaderSync.store` stores them.
 """
 
 from __future__ import annotations
@@ -27,14 +28,14 @@ ZERO_HASH = bytes(32)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sifted:
-    """What is to be done with one message of headers."""
+    """The result of screening one `Headers` message: either headers to store or actions to take."""
 
     headers: tuple[SealedHeader, ...] = ()
-    """To be stored, oldest first; their seals were not checked."""
+    """The headers to store, oldest first. Their signatures are not yet verified."""
     is_full: bool = False
-    """More headers of the peer's chain may follow."""
+    """Whether the message had the maximum number of headers, so that more may follow."""
     actions: tuple[Action, ...] = ()
-    """In place of storing anything."""
+    """Actions to carry out instead of storing headers, such as punishing the sender."""
 
 
 class HeaderSync:
@@ -48,20 +49,21 @@ class HeaderSync:
         rules: HeaderRules | None,
         equivocations: Equivocations,
     ) -> None:
-        """`rules`: None to store whatever `chain` accepts, whatever its work."""
+        """With `rules=None`, store every header that `chain` accepts, however little work its chain has."""
         self._equivocations = equivocations
         self._chain = chain
         self._peers = peers
         self._limits = limits
         self._rules = rules
 
-    # What is worth storing.
+    # The anti-spam work threshold.
 
     def worth_storing(self) -> int:
-        """Return the chainwork from which a chain's headers are stored as they come.
+        """Return the chainwork that a chain needs for its headers to be stored without presync.
 
-        The tip's, less that of a number of blocks like it, so that short branches near the tip are known; never
-        less than the operator's minimum. A chain to which administrators call this node may have less.
+        This is the tip's chainwork minus `margin_blocks` blocks, so that short forks near the tip are stored,
+        but at least the configured minimum. While a checkpoint on another branch is pending, only that
+        minimum applies.
         """
         if self._rules is None:
             return 0
@@ -74,19 +76,19 @@ class HeaderSync:
         return max(self._limits.minimum_chainwork, near_tip)
 
     def is_worth_storing(self, sealed: SealedHeader) -> bool:
-        """Tell whether one header that was announced has enough work, if it has what it claims; its parent is known."""
+        """Return whether an announced header's chain has enough work to store it. True if its parent is unknown."""
         parent = self._chain.tree.get(sealed.header.previous)
         if parent is None or self._rules is None or self._chain.tree.get(sealed.hash) is not None:
             return True
         try:
             return parent.chainwork + check_own_work(sealed, self._rules.params) >= self.worth_storing()
         except (RuleViolation, DecodeError):
-            return True  # refused, with its rule, where headers are accepted
+            return True  # `accept_header` will reject it and name the rule
 
-    # Asking.
+    # Requests.
 
     def ask(self, peer: PeerId, now: float, after: HeaderNode | None = None) -> Action:
-        """Ask for what follows the best header, or for what follows `after` when that is on another chain."""
+        """Request the headers that follow the best known header, or that follow `after` if it is on another branch."""
         tree, state = self._chain.tree, self._peers[peer]
         start = tree.best_header
         if after is not None and not tree.is_ancestor(after, start):
@@ -98,16 +100,16 @@ class HeaderSync:
         return Send(peer, GetHeaders(locator=tuple(dict.fromkeys(locator)), stop_hash=ZERO_HASH))
 
     def serve(self, peer: PeerId, message: GetHeaders) -> Action:
-        """Answer with headers of the active chain after the first hash that is known."""
+        """Answer `GetHeaders` with the active chain's headers after the first locator hash that is known."""
         return Send(peer, Headers(sealed_headers=self._chain.sealed_headers(self.wanted(message))))
 
     def wanted(self, message: GetHeaders) -> Sequence[HeaderNode]:
-        """Return the nodes whose headers a question asks for."""
+        """Return the block tree nodes whose headers a `GetHeaders` message asks for."""
         tree = self._chain.tree
         return tree.after(tree.locate(message.locator), limit=MAX_HEADERS, stop=message.stop_hash)
 
     def on_tick(self, peer: PeerId, state: SyncPeer, now: float) -> tuple[list[Action], bool]:
-        """Ask again for headers whose time has come; tell whether an answer is late."""
+        """Send a peer any header request that is due. Return the actions, and whether its last request timed out."""
         if state.headers_deadline is not None and now >= state.headers_deadline + self._waited(state):
             state.headers_deadline = None
             return [self.ask(peer, now)], True
@@ -120,7 +122,7 @@ class HeaderSync:
         return [], False
 
     def _waited(self, state: SyncPeer) -> float:
-        """Return how long a peer had other answers to give before that for headers which it owes."""
+        """Return how long the pending header request was queued behind earlier requests to the same peer."""
         return state.clock.waited(self._asked(state))
 
     def _asked(self, state: SyncPeer) -> float:
@@ -129,10 +131,10 @@ class HeaderSync:
     def _is_far_ahead(self, node: HeaderNode | None) -> bool:
         return node is not None and node.height - self._chain.tree.tip.height >= self._limits.headers_ahead
 
-    # Taking.
+    # Received headers.
 
     def sift(self, peer: PeerId, headers: Sequence[SealedHeader], *, now: float, now_ms: int) -> Sifted:
-        """Say which headers of a message are to be stored: each has work, and their chain enough of it."""
+        """Check the proof of work of received headers, and select those whose chain has enough work to store."""
         state = self._peers[peer]
         if state.headers_deadline is not None:
             state.clock.on_answer(self._asked(state), now)
@@ -150,20 +152,20 @@ class HeaderSync:
                     return Sifted(actions=(blame(peer, error),))
         known = headers and self._chain.tree.get(headers[-1].hash)
         if self._rules is None or known:
-            state.presync = None  # another peer showed this chain
+            state.presync = None  # these headers are already stored, or presync is disabled
             return Sifted(headers=tuple(headers), is_full=is_full)
         if state.presync is None:
             below = self._lowest_known(headers)
             if below is None or below.chainwork + work >= self.worth_storing():
                 return Sifted(headers=tuple(headers), is_full=is_full)
             if not is_full:
-                return Sifted()  # a whole chain with less work than is worth storing
+                return Sifted()  # the peer's whole chain has too little work
             headers = [item for item in headers if self._chain.tree.get(item.hash) is None]
             state.presync = Presync(below, self.worth_storing(), self._rules)
         return self._look_twice(peer, state, state.presync, headers, now=now, now_ms=now_ms, is_full=is_full)
 
     def _lowest_known(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
-        """Return the known header below the first one that is not known."""
+        """Return the stored parent of the first header that is not in the block tree, if any."""
         tree = self._chain.tree
         fresh = next((item for item in headers if tree.get(item.hash) is None), None)
         return None if fresh is None else tree.get(fresh.header.previous)
@@ -201,10 +203,11 @@ class HeaderSync:
     def store(
         self, peer: PeerId, sifted: Sifted, *, now: float, now_ms: int, seals_checked: bool
     ) -> tuple[list[Action], HeaderNode | None, bool]:
-        """Add headers to the tree, in order.
+        """Add screened headers to the block tree, in order.
 
-        Returns actions, the newest header that the peer showed, and whether the message was the last one.
-        A broken rule or a bad seal is the sender's fault; a missing parent or too new a time is nobody's.
+        Returns the actions, the last accepted header, and whether the peer has no more headers to send. The
+        sender is blamed for a broken rule or a bad signature, but not for a missing parent or a future
+        timestamp.
         """
         state = self._peers[peer]
         last: HeaderNode | None = None
@@ -233,6 +236,6 @@ class HeaderSync:
         return ([] if state.is_ahead else [self.ask(peer, now, after=last)]), last, False
 
     def wait_for_time(self, state: SyncPeer, error: ConsensusError, now: float) -> None:
-        """A header from the future is asked for again later: perhaps no newer one will tell of it."""
+        """If a header's timestamp was in the future, request it again later; it may never be announced again."""
         if error.code == "time-too-new" and state.ask_again is None:
             state.ask_again = now + self._limits.future_retry

@@ -1,7 +1,7 @@
-"""The ways from this node's chain to the best blocks of its peers.
+"""Works out which block bodies this node lacks on the way to each peer's best block.
 
-Owns which bodies are missing on each way, and whether a way is worth following and can be: headers alone make
-no chain, since anyone can keep their bodies back.
+It also decides whether a peer's chain is worth downloading and whether the peer can supply it. Headers alone
+are not enough, because a peer can withhold the bodies.
 """
 
 from __future__ import annotations
@@ -14,22 +14,21 @@ from .sync_peer import ChainPort, SyncLimits, SyncPeer
 
 
 class ChainPath:
-    """The missing bodies on the way to one block, lowest first; walked once, since bodies only arrive."""
+    """The blocks without a body that lead to one target block, lowest first. A cursor skips those that arrive."""
 
     def __init__(self, nodes: tuple[HeaderNode, ...]) -> None:
-        """Start with all that were missing."""
         self._nodes = nodes
         self._position = 0
 
     def window(self, limit: int) -> Iterator[HeaderNode]:
-        """Yield those that are still missing among the lowest ``limit`` from the first missing one on."""
+        """Yield the blocks that still need a body in the download window: `limit` blocks from the first missing one."""
         self._skip()
         for node in islice(self._nodes, self._position, self._position + limit):
             if not node.has_body and not node.invalid:
                 yield node
 
     def is_longer_than(self, limit: int) -> bool:
-        """Tell whether the chain goes on above the lowest ``limit`` blocks from the first missing one on."""
+        """Return whether the path extends beyond a download window of `limit` blocks."""
         self._skip()
         return len(self._nodes) - self._position > limit
 
@@ -44,24 +43,23 @@ class ChainPath:
 
 
 class ChainPaths:
-    """The path to every peer's best block, made once for each block."""
+    """Caches the `ChainPath` to each peer's best block. Peers with the same best block share one."""
 
     def __init__(self, chain: ChainPort, limits: SyncLimits) -> None:
-        """Look at ``chain``; nothing is known yet."""
         self._chain = chain
         self._limits = limits
         self._paths: dict[HeaderNode, ChainPath] = {}
         self._refused: dict[HeaderNode, tuple[int, bool]] = {}
-        """Of whole chains: whether they fork off too low, and what was too low when that was found."""
+        """Cache for `is_refused`: the `lowest_fork` at the time, and whether the block's chain forks below it."""
 
     def __len__(self) -> int:
-        """Return how many ways are remembered."""
         return len(self._paths)
 
     def goal(self, state: SyncPeer) -> HeaderNode | None:
-        """Return the block of a peer that is worth getting to.
+        """Return the block on a peer's chain that this node should download towards, if any.
 
-        That is the end of the chain to which administrators call this node, or else one with more work than the tip.
+        That is the peer's tip if its chain contains a pending checkpoint, and otherwise a block with more
+        work than the local tip.
         """
         chain = self._chain
         called = None if chain.call is None else chain.call.node
@@ -77,7 +75,7 @@ class ChainPaths:
         return next((node for node in good if node.chainwork >= least and not self.is_refused(node)), None)
 
     def is_refused(self, node: HeaderNode) -> bool:
-        """Tell whether a chain is here as a whole and not followed, since it forks off below a checkpoint."""
+        """Return whether a fully downloaded chain is rejected because it forks below a checkpoint."""
         lowest = self._chain.lowest_fork
         if not node.linked or not lowest:
             return False
@@ -86,7 +84,7 @@ class ChainPaths:
         return self._refused[node][1]
 
     def path(self, state: SyncPeer) -> ChainPath | None:
-        """Return the way to the block of a peer that is worth getting to."""
+        """Return the path to a peer's best block, or None if its chain is not worth downloading."""
         goal = self.goal(state)
         if goal is None:
             return None
@@ -95,7 +93,7 @@ class ChainPaths:
         return self._paths[goal]
 
     def windows(self, peers: Iterable[SyncPeer]) -> Iterator[HeaderNode]:
-        """Yield the lowest missing blocks of every peer's best chain; forget the ways to other blocks."""
+        """Yield the blocks in the download window of every peer's best chain, and evict unused paths from the cache."""
         states = tuple(peers)
         alive = {node for state in states for node in (state.best, state.shown)}
         self._paths = {goal: path for goal, path in self._paths.items() if goal in alive}
@@ -104,11 +102,11 @@ class ChainPaths:
             yield from path.window(self._limits.window_blocks)
 
     def each(self, peers: Iterable[SyncPeer]) -> tuple[ChainPath, ...]:
-        """Return the ways to all peers' best chains, each once."""
+        """Return the distinct paths to the best blocks of these peers."""
         return tuple({id(path): path for state in peers if (path := self.path(state))}.values())
 
     def can_follow(self, state: SyncPeer) -> bool:
-        """Tell whether a peer shows a better chain than the tip's, and may have the next body of it."""
+        """Return whether a peer's chain is worth downloading and the peer may have the next missing body."""
         path = self.path(state)
         if path is None:
             return False

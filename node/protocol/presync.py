@@ -1,15 +1,15 @@
-"""A header chain of little work is looked at twice before any of it is kept: once for its work, once to keep it.
+"""Downloads a low-work header chain twice, so that a peer cannot fill memory with cheap headers.
 
-Owns one peer's chain while it has less work than is worth storing. The first pass checks every header by the rules
-of headers, with a window of the ancestors that they look at, and keeps of every `period` headers one secret bit: a
-salted commitment. Once the chain has enough work, the peer is asked for it again. The second pass compares the
-bits, holds the headers back until enough bits behind them agreed, and then releases them to be stored. So a chain
-that never has the work costs a bit for every `period` of its headers, and one that is exchanged for another
-between the passes is noticed, at the default limits but once in 2^24 tries.
+The design is that of Bitcoin Core's `headerssync`. The first pass validates each header and adds up the work,
+but keeps only a short window of ancestors and a secret, salted 1-bit commitment for every `period` headers.
+Once the chain has enough work, it is requested again. The second pass compares the commitments, and releases
+a header for storage only after enough later ones have matched.
 
-Seals cost a signature each, so none is looked at here: the released headers are checked whole when they are stored.
+A chain that never reaches the required work thus costs one bit per `period` headers. With the default limits,
+a peer that swaps chains between the passes escapes detection once in 2^24 tries.
 
-It does no I/O and adds nothing to the tree. The idea is that of Bitcoin Core's `headerssync`.
+Signatures are slow to verify, so they are checked only when the released headers are stored. This module does
+no I/O and does not change the block tree.
 """
 
 from __future__ import annotations
@@ -35,47 +35,47 @@ SALT_BYTES: Final = 32
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PresyncLimits:
-    """What one chain may cost while it is looked at."""
+    """Memory limits for presyncing one peer's header chain."""
 
     period: int = 128
-    """Headers for each bit that is kept."""
+    """Number of headers per 1-bit commitment."""
     held_back: int = MAX_PRESYNC_HEADERS
-    """Headers that the second pass holds back: 24 bits at the default period."""
+    """Number of headers that the second pass buffers before releasing any: 24 commitments at the default period."""
     bits: int = MAX_PRESYNC_BITS
-    """Most bits that are kept: 128 KiB, 134 million headers."""
+    """Most 1-bit commitments kept for one chain: 128 KiB, which covers 134 million headers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeaderRules:
-    """What a header is checked against before it is stored, and the secret of this node's commitments."""
+    """The consensus parameters, secret salt and limits that presync uses to check headers."""
 
     params: Params
     salt: bytes = field(repr=False)
-    """32 random bytes that no peer knows."""
+    """32 random bytes, kept secret so that peers cannot predict the commitments."""
     versions: Container[int] = SUPPORTED_VERSIONS
     limits: PresyncLimits = PresyncLimits()
 
 
 class ChainEnded(Exception):
-    """The chain ended, or had more headers than are looked at, before it had enough work. Nobody is to blame."""
+    """The peer's chain ended, or exceeded the presync limit, before reaching enough work. This is not misbehaviour."""
 
 
 class ChainChanged(Exception):
-    """The second pass brought other headers than the first."""
+    """The peer switched to a different header chain during presync."""
 
 
 def check_own_work(sealed: SealedHeader, params: Params) -> int:
-    """Check a header's hash against its own bits, and these against the network's limit; return its work.
+    """Check a header's proof of work against its own target and the network's limit, and return its work.
 
-    It costs less than a seal, and no header without work passes it.
+    This is cheaper than verifying the signature, so it is done first.
 
     Raises:
         RuleViolation: bad-diffbits, high-hash.
-        DecodeError: bits that no header may carry.
+        DecodeError: the header's `bits` do not encode a valid target.
     """
     bits = sealed.header.bits
     limit = bits_to_target(params.pow_limit_bits)
-    if params.retarget is Retarget.FIXED:  # the rules then ask for these bits, whatever the limit says
+    if params.retarget is Retarget.FIXED:  # a fixed target applies even if it is above the limit
         limit = max(limit, bits_to_target(fixed_bits(params.fixed_digits)))
     bits_to_target(bits, pow_limit=limit)
     if not meets_target(sealed.hash, bits):
@@ -84,10 +84,10 @@ def check_own_work(sealed: SealedHeader, params: Params) -> int:
 
 
 class Commitments:
-    """One secret bit for every `period` headers."""
+    """Salted 1-bit commitments to every `period`-th header, with which presync detects a swapped chain."""
 
     def __init__(self, salt: bytes, period: int) -> None:
-        """Choose at which heights bits are kept: that is secret too."""
+        """Derive from the salt which heights get a commitment, so that peers cannot predict them either."""
         self._salt = salt
         self._period = period
         self._offset = int.from_bytes(sha256(salt)[:8], "big") % period
@@ -96,25 +96,24 @@ class Commitments:
         self._compared = 0
 
     def __len__(self) -> int:
-        """Return how many bits are kept."""
         return self._count
 
     def is_due(self, height: int) -> bool:
-        """Tell whether a bit is kept of the header at this height."""
+        """Return whether the header at this height gets a commitment."""
         return height % self._period == self._offset
 
     def _bit(self, block_hash: bytes) -> int:
         return sha256(self._salt + block_hash)[0] & 1
 
     def keep(self, block_hash: bytes) -> None:
-        """Append a header's bit."""
+        """Append the 1-bit commitment to a header."""
         if self._count % 8 == 0:
             self._bits.append(0)
         self._bits[-1] |= self._bit(block_hash) << self._count % 8
         self._count += 1
 
     def agrees(self, block_hash: bytes) -> bool:
-        """Compare a header's bit with the next one that was kept."""
+        """Return whether a header matches the next stored commitment, and advance past that commitment."""
         if self._compared == self._count:
             return False
         kept = self._bits[self._compared // 8] >> self._compared % 8 & 1
@@ -123,58 +122,58 @@ class Commitments:
 
 
 class Presync:
-    """One peer's header chain while it has too little work to be stored.
+    """The two-pass download of one peer's header chain that does not yet have enough work to be stored.
 
-    Give it every headers message of the peer, in order, until :attr:`is_done`.
+    Pass each of the peer's `Headers` messages to :meth:`take`, in order, until :attr:`is_done`.
     """
 
     def __init__(self, start: HeaderNode, enough_work: int, rules: HeaderRules) -> None:
-        """`start`: the known header below the chain; `enough_work`: the chainwork from which it is worth storing."""
+        """`start` is the stored header that the chain builds on; `enough_work` is the chainwork it must reach."""
         self.start = start
         self._enough_work = enough_work
         self._rules = rules
         self._commitments = Commitments(rules.salt + start.hash, rules.limits.period)
         self._line: deque[HeaderNode] = deque()
-        """First pass: the newest headers, as many as the rules look at; the oldest has no parent here."""
+        """During the first pass, the recent ancestors needed to validate the next header."""
         self._held: deque[SealedHeader] = deque()
-        """Second pass: headers that wait for more bits to agree."""
+        """During the second pass, the headers buffered until enough later commitments have matched."""
         self._last_hash, self._work = start.hash, start.chainwork
         self.height = start.height
-        """Of the newest header that this pass looked at."""
+        """Height of the last header processed in the current pass."""
         self.is_second_pass = False
         self._releases_all = False
 
     @property
     def last_hash(self) -> bytes:
-        """The header after which to ask for more."""
+        """Hash of the last header processed, from which the next request continues."""
         return self._last_hash
 
     @property
     def is_done(self) -> bool:
-        """Tell whether all that there was to release is released."""
+        """Whether the second pass has reached enough work and released all its headers."""
         return self._releases_all and not self._held
 
     @property
     def kept(self) -> tuple[int, int]:
-        """How many headers and bits are in memory."""
+        """The numbers of headers and of commitment bits in memory."""
         return len(self._line) + len(self._held), len(self._commitments)
 
     def take(
         self, headers: Sequence[SealedHeader], *, is_full: bool, now_ms: int
     ) -> tuple[SealedHeader, ...]:
-        """Look at the next headers, each with work of its own; return those to be stored now, oldest first.
+        """Process the next headers, and return those that may now be stored, oldest first.
 
-        `is_full`: the message may be followed by more.
+        The caller has checked each header's proof of work. `is_full` means that more headers may follow.
 
         Raises:
-            RuleViolation: a rule of headers.
+            RuleViolation: a header is invalid.
             Temporary: time-too-new, unknown-version.
-            ChainEnded, ChainChanged: this chain comes to nothing.
+            ChainEnded, ChainChanged: presync of this chain must be abandoned.
         """
         if self.is_second_pass:
             return self._take_again(headers, is_full=is_full)
         if headers and headers[0].header.previous != self._last_hash:
-            # An honest peer whose chain was reorganised meanwhile answers from an older block of the question.
+            # An honest peer that has reorganised since the last request replies from an older locator entry.
             raise ChainChanged(f"expected a child of {self._last_hash.hex()}, got {headers[0].hash.hex()}")
         for sealed in headers:
             self._look(sealed, now_ms)

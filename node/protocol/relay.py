@@ -1,12 +1,22 @@
-"""Statement relay by inventory and request, as a state machine.
+"""Gossips unconfirmed statements between mempools, as a state machine without I/O.
 
-Owns which leaves each peer is known to hold, which were asked of whom and until when, and what is
-still to be announced. It checks that a statement is the one that was asked for and no more: statements
-leave as `StatementReceived` and come back through `on_accepted` once the mempool took them.
+A statement is this chain's transaction, and relay works like Bitcoin's `inv`, `getdata` and `tx`. Statements
+are identified by their leaf hash, the value that represents them in a block's Merkle tree. When the mempool
+accepts a statement, `on_accepted` queues its hash for every peer not known to have it, and `flush` sends the
+queue as `Inventory` messages. A node requests the hashes that it lacks with `GetStatements`, each from only
+one peer at a time, so a statement normally reaches it once.
 
-A peer is asked for a few groups of leaves at a time; what else it offers waits for its turn. A group that is
-answered in part is asked for again as long as answers bring something; one that is not answered goes to
-other peers that offered the same, and otherwise to the end of the peer's own queue.
+The relay checks only that a received statement decodes, matches its payload hash and was requested. It then
+emits `StatementReceived`. The mempool verifies the signature and the rules, and the statement is announced
+onwards only if it passes. Unrequested statements are not passed on, and a malformed one gets the sender
+punished.
+
+Each peer has at most a few pending requests, and the total is limited by the mempool's intake capacity.
+Further announcements wait in a bounded queue per peer. After a partial reply, the rest is requested again.
+After a timeout, the hashes go to other peers that announced them, or else to the back of the same peer's
+queue. A peer that times out several times in a row is disconnected without a penalty.
+
+`node.peers.gossip` connects this machine to the mempool, and `sync` relays blocks.
 """
 
 from __future__ import annotations
@@ -31,36 +41,36 @@ from .relay_counts import RelayCounts
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RelayLimits:
-    """Policy of the relay; times in seconds."""
+    """Limits and timeouts of statement relay. Times are in seconds."""
 
     known_per_peer: int = 50_000
-    """Leaves remembered per peer."""
+    """Most statement hashes remembered as known to one peer, so that they are not announced to it again."""
     offers_per_peer: int = 20_000
-    """Leaves that a peer offered and that wait to be asked for; inventory beyond it is passed over."""
+    """Most statements announced by one peer that may wait to be requested. Further announcements are ignored."""
     announce_per_peer: int = 50_000
-    """Leaves that wait to be announced to a peer; the oldest are passed over."""
+    """Most statements queued for announcement to one peer. Beyond this, the oldest are dropped."""
     groups_per_peer: int = 4
-    """Requests that one peer may owe an answer to."""
+    """Most pending requests to one peer, so that a slow peer cannot hold many statements back."""
     request_timeout: float = 15.0
-    """After it, another peer that has the statements is asked. What was asked for before does not count."""
+    """Time after which a request goes to another peer, not counting time queued behind earlier requests."""
     request_size: int = 1_000
-    """Leaves in one request."""
+    """Most statements in one request."""
     stalls_until_drop: int = 4
-    """Times in a row that a peer may let its requests wait for too long."""
+    """Number of consecutive timeouts after which a peer is disconnected."""
 
 
 DEFAULT_LIMITS = RelayLimits()
 
 OVERDUE_GROUPS_MAX: Final = 16
-"""Requests remembered per peer that may be answered after their time."""
+"""Most timed-out requests remembered per peer, so that late replies can still be accepted."""
 
 UNBOUNDED: Final = 2**32
-"""Room of somebody who takes everything."""
+"""The default intake capacity of the mempool, in statements: effectively unlimited."""
 
 
 @dataclass(slots=True)
 class _Group:
-    """Leaves of one request, in its order."""
+    """One `GetStatements` request: its leaf hashes in order, and the time at which it was sent."""
 
     leaves: dict[bytes, None]
     asked: float
@@ -70,32 +80,32 @@ class _Group:
 class _Peer:
     known: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     sent: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
-    """Leaves whose statements it was sent."""
+    """Leaf hashes of the statements already sent to this peer."""
     announce: dict[bytes, None] = field(default_factory=dict)
     offers: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
-    """Leaves that it has and that nobody was asked for yet."""
+    """Leaf hashes that this peer announced and that are waiting to be requested."""
     spare: dict[bytes, None] = field(default_factory=dict)
-    """Leaves that it has, too, and that another peer was asked for."""
+    """Leaf hashes that this peer announced but that were requested from another peer; it is the fallback."""
     groups: list[_Group] = field(default_factory=list)
     overdue: deque[_Group] = field(default_factory=partial(deque, maxlen=OVERDUE_GROUPS_MAX))
-    """What it was asked for and was late with; its answer may come all the same."""
+    """Requests to this peer that timed out. A late reply is still accepted."""
     stalls: int = 0
     blocks_only: bool = False
-    """Statements are neither offered to it nor taken from it, but for those of blocks."""
+    """Whether this connection relays only blocks, and no unconfirmed statements."""
     clock: AnswerClock = field(default_factory=AnswerClock)
 
 
 @dataclass(slots=True)
 class ReadStatements:
-    """Statements of a message whose payloads are checked, up to the first one that is wrong."""
+    """The statements decoded from one message, up to the first that is malformed or has a wrong payload."""
 
     statements: list[Statement] = field(default_factory=list)
     error: ConsensusError | None = None
-    """What is wrong with that one."""
+    """The error that stopped decoding, if any."""
 
 
 def read_statements(encoded: Iterable[bytes], read: ReadStatements | None = None) -> ReadStatements:
-    """Decode statements, after those that were `read` of the same message before."""
+    """Decode statements and check their payload hashes. Pass `read` to continue an earlier part of the message."""
     read = read or ReadStatements()
     for item in encoded:
         try:
@@ -109,7 +119,7 @@ def read_statements(encoded: Iterable[bytes], read: ReadStatements | None = None
 
 
 class Relay:
-    """Asks peers for the statements that they offer, and offers them those of this node."""
+    """Requests the statements that peers announce, and announces this node's statements to them."""
 
     def __init__(
         self,
@@ -121,12 +131,11 @@ class Relay:
         *,
         clocks: Mapping[PeerId, AnswerClock] | None = None,
     ) -> None:
-        """``source`` finds a statement by leaf in the mempool or in recent blocks; ``counts`` may be shared.
+        """Create a relay that reads the mempool through callbacks.
 
-        ``room`` tells how many statements may be under way to the mempool: more are not asked for. ``waits`` tells
-        whether one is in the mempool at this moment: what a block took meanwhile is no news, since blocks bring it.
-
-        ``clocks``: of peers that are asked for other things, too.
+        `source` finds a statement by leaf hash in the mempool or in recent blocks. `room` returns how many
+        more statements the mempool can take in. `waits` returns whether a statement is still in the mempool;
+        confirmed ones are not announced. `counts` and `clocks` can be shared with block sync.
         """
         self._source = source
         self._room = room
@@ -137,19 +146,19 @@ class Relay:
         self._peers: dict[PeerId, _Peer] = {}
         self._asked: dict[bytes, PeerId] = {}
         self._checking: dict[bytes, None] = {}
-        """Leaves that came and that the mempool has not judged yet."""
+        """Leaf hashes of received statements that the mempool has not yet accepted or rejected."""
 
     def on_connected(
         self, peer: PeerId, mempool: Iterable[bytes], *, blocks_only: bool = False
     ) -> list[Action]:
-        """Offer a new peer everything in the mempool; `blocks_only`: nothing, now or later."""
+        """Add a peer and announce the whole mempool to it, unless the connection is `blocks_only`."""
         waiting = () if blocks_only else mempool
         clock = self._clocks.get(peer) or AnswerClock()
         self._peers[peer] = _Peer(announce=dict.fromkeys(waiting), blocks_only=blocks_only, clock=clock)
         return self.flush((peer,))
 
     def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
-        """Forget a peer; ask others for what it owed."""
+        """Remove a peer, and send its pending statement requests to other peers."""
         state = self._peers.pop(peer, None)
         if state is None:
             return []
@@ -158,7 +167,7 @@ class Relay:
         return self._ask_all(now)
 
     def on_inventory(self, peer: PeerId, message: Inventory, now: float) -> list[Action]:
-        """Ask for what is new; remember the peer as another source of what was asked elsewhere."""
+        """Request the announced statements that are new. For those requested elsewhere, keep this peer as a fallback."""
         state = self._peers[peer]
         if state.blocks_only:
             return []
@@ -171,7 +180,7 @@ class Relay:
         return self._ask(peer, now)
 
     def on_get_statements(self, peer: PeerId, message: GetStatements) -> list[Action]:
-        """Serve statements by leaf, as many as one message holds."""
+        """Answer `GetStatements` with as many of the requested statements as fit in one message."""
         state = self._peers[peer]
         found = [item for leaf in message.leaves if (item := self._source(leaf)) is not None]
         if not found:
@@ -187,15 +196,12 @@ class Relay:
     def on_statements(
         self, peer: PeerId, encoded: Sequence[bytes], now: float
     ) -> tuple[list[Action], list[Statement]]:
-        """Take statements that came in one step; return actions and the decoded statements."""
+        """Decode and handle received statements in one step. Return the actions and the decoded statements."""
         read = read_statements(encoded)
         return self.on_read(peer, read, now), read.statements
 
     def on_read(self, peer: PeerId, read: ReadStatements, now: float) -> list[Action]:
-        """Take statements that came and were read.
-
-        What the peer was asked for together with them and did not send is asked for again.
-        """
+        """Handle decoded statements from a peer, and request again any that its reply left out."""
         state = self._peers[peer]
         actions: list[Action] = []
         for statement in read.statements:
@@ -211,11 +217,11 @@ class Relay:
         return [*actions, *self._ask(peer, now)]
 
     def _is_overdue(self, state: _Peer, leaf: bytes) -> bool:
-        """Tell whether a peer was late with a statement that is still missing."""
+        """Return whether a statement is still missing and belongs to one of this peer's timed-out requests."""
         return any(leaf in group.leaves for group in state.overdue) and not self._is_here(leaf)
 
     def _on_answer(self, peer: PeerId, state: _Peer, leaves: Collection[bytes], now: float) -> None:
-        """Close the groups that an answer belongs to; what is left of them is to be asked for first."""
+        """Close the requests that a reply answers, and move their undelivered hashes to the front of the queue."""
         for group in self._close(state, lambda item: not item.leaves.keys().isdisjoint(leaves), now):
             self._release(peer, group.leaves)
             for leaf in reversed([leaf for leaf in group.leaves if leaf not in leaves]):
@@ -228,7 +234,7 @@ class Relay:
                         offered.pop(leaf, None)
 
     def _close(self, state: _Peer, is_answered: Callable[[_Group], bool], now: float) -> list[_Group]:
-        """Close the requests that an answer belongs to; return those that were not given up before."""
+        """Remove the requests that a reply answers, and return those that had not already timed out."""
         late = next(filter(is_answered, state.overdue), None)
         groups = list(filter(is_answered, state.groups)) if late is None else [late]
         for group in groups:
@@ -238,7 +244,7 @@ class Relay:
         return groups if late is None else []
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
-        """Ask another peer for what this one lacks."""
+        """Request from other peers the statements that this peer reports it does not have."""
         state = self._peers[peer]
         missing = set(message.hashes)
         for group in self._close(state, lambda item: item.leaves.keys() <= missing, now):
@@ -246,7 +252,7 @@ class Relay:
         return self._ask_all(now)
 
     def on_checked(self, statements: Iterable[Statement]) -> None:
-        """The mempool judged statements that came; one that it refused may be offered again."""
+        """Record that the mempool has checked these statements, so that a rejected one can be requested again."""
         for statement in statements:
             self._checking.pop(statement.leaf, None)
 
@@ -254,14 +260,14 @@ class Relay:
         return leaf in self._checking or self._source(leaf) is not None
 
     def on_accepted(self, statement: Statement) -> None:
-        """Queue a statement that the mempool took for every peer that does not know it; `flush` sends."""
+        """Queue an accepted statement for announcement to every peer not known to have it. `flush` sends the queue."""
         leaf = statement.leaf
         for state in self._peers.values():
             if leaf not in state.known:
                 self._announce(state, leaf)
 
     def offer_again(self, leaves: Iterable[bytes]) -> None:
-        """Queue leaves for every peer, whatever it is known to hold: it may have had no room for them."""
+        """Queue statements for announcement to all peers again, because a full mempool may have dropped them."""
         for leaf in leaves:
             for state in self._peers.values():
                 state.known.pop(leaf, None)
@@ -275,12 +281,12 @@ class Relay:
             del state.announce[next(iter(state.announce))]
 
     def has_news(self, peer: PeerId) -> bool:
-        """Tell whether something is queued for a peer."""
+        """Return whether any statement announcements are queued for a peer."""
         state = self._peers.get(peer)
         return state is not None and bool(state.announce)
 
     def flush(self, peers: Collection[PeerId] | None = None) -> list[Action]:
-        """Send what is queued for some peers (default: all) and still waits."""
+        """Send the queued announcements to `peers` (default: all), omitting statements that have left the mempool."""
         actions: list[Action] = []
         for peer, state in self._peers.items():
             if not state.announce or (peers is not None and peer not in peers):
@@ -296,7 +302,7 @@ class Relay:
         return actions
 
     def on_tick(self, now: float) -> list[Action]:
-        """Ask other peers for what is overdue."""
+        """Reassign timed-out requests to other peers, and disconnect peers that keep timing out."""
         actions: list[Action] = []
         for peer, state in self._peers.items():
             late = [group for group in state.groups if self._is_late(state, group, now)]
@@ -315,7 +321,7 @@ class Relay:
         return now - group.asked - state.clock.waited(group.asked) >= self._limits.request_timeout
 
     def holders(self, leaf: bytes) -> int:
-        """Count the peers that are known to hold (or to have been offered) a statement."""
+        """Count the peers that have a statement or to which it has been announced."""
         return sum(leaf in state.known for state in self._peers.values())
 
     def _note_sent(self, state: _Peer, leaf: bytes) -> None:
@@ -329,7 +335,7 @@ class Relay:
             state.known.popitem(last=False)
 
     def _release(self, peer: PeerId, leaves: Iterable[bytes]) -> None:
-        """A peer owes these no longer: whoever offered them, too, may be asked."""
+        """Unassign these leaf hashes from a peer, so that they can be requested from others that announced them."""
         for leaf in leaves:
             if self._asked.get(leaf) != peer:
                 continue
@@ -340,12 +346,12 @@ class Relay:
                     state.offers[leaf] = None
 
     def _ask_all(self, now: float) -> list[Action]:
-        """Ask peers for what they offered and nobody was asked for; those that answered before go first."""
+        """Request announced statements from all peers, starting with the peers that have the fewest timeouts."""
         order = sorted(self._peers, key=lambda peer: (self._peers[peer].stalls, peer))
         return [action for peer in order for action in self._ask(peer, now)]
 
     def _ask(self, peer: PeerId, now: float) -> list[Action]:
-        """Ask one peer, as far as it may owe more; what another one owes stays among its offers."""
+        """Request statements that one peer announced, up to its request limit and the mempool's capacity."""
         state = self._peers[peer]
         actions: list[Action] = []
         while state.offers and len(state.groups) < self._limits.groups_per_peer:
@@ -359,7 +365,7 @@ class Relay:
         return actions
 
     def _free(self, state: _Peer, size: int) -> list[bytes]:
-        """Take out offers that nobody was asked for, at most `size`; what is here by now is forgotten."""
+        """Dequeue up to `size` of a peer's announced hashes that are still missing and not requested elsewhere."""
         found: list[bytes] = []
         while state.offers and len(found) < size:
             leaf, _ = state.offers.popitem(last=False)

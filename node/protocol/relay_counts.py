@@ -1,7 +1,7 @@
-"""What relaying cost: plain counters since the node started.
+"""Counters of block and statement relay traffic since the node started.
 
-Owns the numbers and their meaning; `body_sync` and `relay` count, the API publishes. Bytes are those of headers,
-leaves and statements, without the few bytes of framing around them.
+`body_sync` and `relay` update them, and the HTTP API publishes them. Byte counts cover headers, leaf hashes
+and statements, but not message framing.
 """
 
 from __future__ import annotations
@@ -14,38 +14,38 @@ from ...consensus.block import SEALED_HEADER_BYTES
 
 
 def leaves_bytes(leaves: int) -> int:
-    """Return what a list of so many leaves counts as."""
+    """Return the size in bytes of this many leaf hashes."""
     return leaves * HASH_BYTES
 
 
 def announcement_bytes(leaves: int) -> int:
-    """Return what an announcement of a block with so many leaves counts as."""
+    """Return the size in bytes of a block announcement with this many leaf hashes."""
     return SEALED_HEADER_BYTES + leaves_bytes(leaves)
 
 
 @dataclass(slots=True, kw_only=True)
 class RelayCounts:
-    """Counts what relaying cost since the node started."""
+    """Counters of block and statement relay traffic since the node started."""
 
     blocks: int = 0
-    """Whose bodies were put together, announced or downloaded."""
+    """Number of blocks assembled, whether from an announcement or by download."""
     block_bytes: int = 0
-    """Received for blocks: announcements, leaves and statements."""
+    """Bytes received for blocks: announcements, leaf hashes and statements."""
     announcements: int = 0
-    """Of blocks, received."""
+    """Number of block announcements received."""
     announcements_known: int = 0
-    """Of these, of blocks whose body was here, or being connected, already."""
+    """Number of announcements received for blocks that were already stored or being connected."""
     statements_reused: int = 0
-    """Of blocks, that were here and did not travel again."""
+    """Number of statements in received blocks that were found locally instead of being downloaded."""
     statements_fetched: int = 0
-    """Of blocks, that were asked for."""
+    """Number of statements in received blocks that had to be downloaded."""
     statements_received: int = 0
-    """In answers to requests for statements, those of blocks among them."""
+    """Number of statements received in reply to `GetStatements`, including those needed for blocks."""
     statements_repeated: int = 0
-    """Of these, that were here already."""
+    """Number of received statements that this node already had."""
     statements_sent: int = 0
     statements_sent_again: int = 0
-    """Of these, to a peer that was sent them before."""
+    """Number of statements sent to a peer that had been sent them before."""
 
 
 COUNTS: Final = (
@@ -60,4 +60,4 @@ COUNTS: Final = (
     ("statements_sent", "Statements sent to peers that asked"),
     ("statements_sent_again", "Statements sent to peers that were sent them before"),
 )
-"""Every counter with the text it is published with."""
+"""The name of each counter and the help text of its metric."""

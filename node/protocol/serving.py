@@ -1,7 +1,6 @@
-"""Bodies that peers ask for, as they travel.
+"""Answers peers' requests for block bodies from a bounded cache of encoded bodies.
 
-Owns a bounded memory of encoded bodies, so that one which is fetched in chunks, or by several peers, is read
-from the store and taken apart once. Loading may be done in another thread.
+A body that is fetched in chunks, or by several peers, is thus read from the store and encoded only once.
 """
 
 from __future__ import annotations
@@ -17,12 +16,12 @@ from ..wire.messages import BodyChunk, GetBody, GetLeaves, Leaves, Missing, NotF
 from .actions import Action, PeerId, Punish, Send
 
 SERVED_BYTES_MAX = 48 * 2**20
-"""Encoded bytes that are remembered; the one used last stays in any case."""
+"""Size limit of the cache of encoded bodies. The most recently used body is kept even if it is larger."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServedBody:
-    """One body, encoded."""
+    """A block body with its statements encoded, ready to be sent to peers."""
 
     block_hash: bytes
     leaves: tuple[bytes, ...]
@@ -40,7 +39,7 @@ class ServedBody:
         )
 
     def chunk(self, start: int, *, with_leaves: bool) -> BodyChunk:
-        """Return as many statements from ``start`` on as one frame holds; ValueError past the last."""
+        """Return as many statements from index `start` as fit in one frame. Raise `ValueError` if `start` is too high."""
         return cut_body_chunk(
             block_hash=self.block_hash,
             leaves=self.leaves if with_leaves else (),
@@ -51,26 +50,25 @@ class ServedBody:
 
 
 class ServedBodies:
-    """The encoded bodies that peers asked for last."""
+    """An LRU cache of encoded block bodies, which answers `GetBody` and `GetLeaves`."""
 
     def __init__(self, block: Callable[[bytes], Block | None], max_bytes: int = SERVED_BYTES_MAX) -> None:
-        """``block`` reads a block whose body is here, in any thread."""
+        """`block` loads a stored block by its hash, and must be thread-safe."""
         self._block = block
         self._max_bytes = max_bytes
         self._bytes = 0
         self._bodies: OrderedDict[bytes, ServedBody] = OrderedDict()
 
     def __contains__(self, block_hash: object) -> bool:
-        """Tell whether a body is remembered."""
         return block_hash in self._bodies
 
     def load(self, block_hash: bytes) -> ServedBody | None:
-        """Read and encode a body without remembering it: safe in any thread."""
+        """Read and encode a block body without caching it. This method is thread-safe."""
         block = self._block(block_hash)
         return None if block is None else ServedBody.of(block)
 
     def keep(self, body: ServedBody) -> None:
-        """Remember a body."""
+        """Add a body to the cache, evicting the least recently used ones if necessary."""
         if body.block_hash not in self._bodies:
             self._bodies[body.block_hash] = body
             self._bytes += body.byte_count
@@ -79,7 +77,7 @@ class ServedBodies:
             self._bytes -= oldest.byte_count
 
     def answer(self, peer: PeerId, message: GetBody) -> Action:
-        """Return what a request for a body is answered with."""
+        """Answer `GetBody` with a chunk or `NotFound`, or punish the peer if its start index is out of range."""
         body = self.get(message.block_hash)
         if body is None:
             return Send(peer, NotFound(missing=Missing.BODY, hashes=(message.block_hash,)))
@@ -90,7 +88,7 @@ class ServedBodies:
         return Send(peer, body.chunk(message.start, with_leaves=message.with_leaves))
 
     def answer_leaves(self, peer: PeerId, message: GetLeaves) -> Action:
-        """Return what a request for the leaves of a body is answered with."""
+        """Answer `GetLeaves` with the body's leaf hashes, or with `NotFound` if it is missing or has too many."""
         body = self.get(message.block_hash)
         if body is None or len(body.leaves) > MAX_BODY_LEAVES:
             return Send(peer, NotFound(missing=Missing.LEAVES, hashes=(message.block_hash,)))
@@ -98,7 +96,7 @@ class ServedBodies:
         return Send(peer, answer)
 
     def get(self, block_hash: bytes) -> ServedBody | None:
-        """Return a body, remembered or read now; None when it is not here."""
+        """Return an encoded body from the cache or the store, or None if this node does not have it."""
         found = self._bodies.get(block_hash)
         if found is None:
             found = self.load(block_hash)

@@ -1,10 +1,24 @@
-"""Headers-first synchronisation and block relay, as a state machine.
+"""Synchronises the chain with peers and relays new blocks, as a state machine without I/O.
 
-Owns the peers, and what each is known to have; puts together headers (`header_sync`) and bodies (`body_sync`),
-announces new blocks, and tells how far behind this node is. It connects nothing: finished blocks leave as
-`BlockReady`.
+Synchronisation is headers-first, as in Bitcoin. Peers exchange a `Status` when they connect, and
+`header_sync` requests headers with a block locator. A chain with little work is downloaded twice (`presync`)
+before it is stored, so that cheap headers cannot fill memory. The bodies of chains with more work than the
+tip are then fetched from several peers in parallel, in a sliding window (`body_asking`, `body_sync`). A body
+is a list of statements, this chain's transactions, and a large one arrives in chunks. One rule differs from
+Bitcoin: if a quorum of administrators has signed a checkpoint on another branch, that branch is downloaded
+even if it has less work.
 
-It is driven by `on_*` calls with a monotonic clock in seconds and returns actions.
+New blocks travel like compact blocks (BIP 152). A few high-bandwidth peers announce a header together with
+the Merkle leaf hashes of its statements, and the others send the header alone. The receiver rebuilds the body
+from its mempool and requests only what is missing. A block is announced once its work, signature and body
+have been checked, before it is connected. A peer is therefore blamed for a block that breaks a state rule
+only if it has claimed the block as part of its active chain.
+
+A request that times out goes to another peer, and a peer that keeps stalling is disconnected without a
+penalty. A peer that sends invalid headers, or data that does not match a header, is punished.
+
+The caller passes messages and monotonic time in seconds to the `on_*` methods of `Synchronizer`, and carries
+out the returned actions. This module connects no blocks: it emits complete ones as `BlockReady`.
 """
 
 from __future__ import annotations
@@ -42,13 +56,13 @@ from .sync_progress import Behind, how_far_behind
 from .tip_news import TipNews
 
 UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
-"""Rules that an honest peer may not have checked yet when it announces a block."""
+"""Rules that depend on chain state, which an honest peer may not have checked before announcing a block."""
 
 __all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
 
 
 class Synchronizer:
-    """Brings this node's chain up to the best one of its peers, and tells them of new blocks."""
+    """Downloads the best chain that peers offer, and announces new blocks to them."""
 
     def __init__(
         self,
@@ -57,33 +71,34 @@ class Synchronizer:
         limits: SyncLimits = DEFAULT_LIMITS,
         rules: HeaderRules | None = None,
     ) -> None:
-        """Sync ``chain``; ``source`` finds statements that are here already, by leaf.
+        """Create a synchroniser for `chain`. `source` finds a locally available statement by its leaf hash.
 
-        ``rules``: what headers of little work are checked against before ``chain`` is given them; None gives it all.
+        `rules` configures the presync of low-work header chains. With None, all headers go straight to
+        `chain`.
         """
         self._chain = chain
         self._limits = limits
         self._peers: dict[PeerId, SyncPeer] = {}
         self.counts = RelayCounts()
         self.clocks: dict[PeerId, AnswerClock] = {}
-        """How long each peer has had for its answers; to be shared with whoever else asks it."""
+        """The reply timing of each peer, shared with statement relay and image fetching."""
         self.equivocations = Equivocations()
         self.headers = HeaderSync(chain, self._peers, limits, rules, self.equivocations)
         self._bodies = BodySync(chain, self._peers, source, limits, self.counts)
         self._announcers = Announcers(limits.announcers, limits.announcer_swap)
         self._seek_at = 0.0
-        self.served = ServedBodies(lambda block_hash: chain.block(block_hash))  # noqa: PLW0108 - as it is then
+        self.served = ServedBodies(lambda block_hash: chain.block(block_hash))  # noqa: PLW0108 - bind late
         self._assemblies, self._asked = self._bodies.assemblies, self._bodies.asked
         self._news = TipNews(chain.tree.tip.hash, limits.status_seconds)
 
-    # Peers come and go.
+    # Connections.
 
     def on_connected(
         self, peer: PeerId, now: float, *, outbound: bool = False, version: int = 1
     ) -> list[Action]:
-        """Greet a new peer: say what this node has, ask for headers, and perhaps for announcements with leaves.
+        """Add a peer, send it this node's status, request headers, and fill any free high-bandwidth slot.
 
-        `version`: of the wire, that this connection speaks.
+        `version` is the wire protocol version negotiated for this connection.
         """
         self.clocks[peer] = AnswerClock()
         self._peers[peer] = SyncPeer(
@@ -95,7 +110,7 @@ class Synchronizer:
         return [Send(peer, self.status()), *self._fill_announcers(), self.headers.ask(peer, now)]
 
     def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
-        """Forget a peer and ask others for what it owed."""
+        """Remove a peer, and send its pending body requests to other peers."""
         self.clocks.pop(peer, None)
         state = self._peers.pop(peer, None)
         if state is None:
@@ -115,39 +130,39 @@ class Synchronizer:
         )
 
     def behind(self) -> Behind:
-        """Return what this node misses of the best chain that it can have."""
+        """Return how far this node is behind the best chain that it can download."""
         return how_far_behind(self._chain.tree.tip, self._bodies.paths, self._peers.values())
 
     def is_behind(self) -> bool:
-        """Tell whether a peer shows a chain with more work than the tip, and may have its next body.
+        """Return whether some peer has a chain worth downloading and may have its next missing body.
 
-        Headers alone do not count: anyone can keep their bodies back.
+        Headers alone do not count, because a peer can withhold the bodies.
         """
         return any(self._bodies.paths.can_follow(state) for state in self._peers.values())
 
     def best_known_height(self) -> int:
-        """Return the height of the best chain that can be had: shown by its headers, not merely claimed."""
+        """Return the height of the best downloadable chain, judged by received headers rather than peers' claims."""
         return self.behind().height
 
     def announces_with_leaves(self, peer: PeerId) -> bool:
-        """Tell whether a peer was asked to announce blocks at once and with their leaves."""
+        """Return whether this node has asked a peer to announce blocks in high-bandwidth mode."""
         return peer in self._announcers
 
     def best_height(self, peer: PeerId) -> int:
-        """Return the height of the best block that a peer is known to have; 0 when none is."""
+        """Return the height of the best block that a peer is known to have, or 0 if none is known."""
         state = self._peers.get(peer)
         return 0 if state is None or state.best is None else state.best.height
 
     def pruned_below(self, peer: PeerId) -> int:
-        """Return the height below which a peer says that it has no bodies."""
+        """Return the height below which a peer says that it has pruned block bodies."""
         state = self._peers.get(peer)
         return 0 if state is None else state.pruned_below
 
     def vouches(self, peer: PeerId, block_hash: bytes) -> bool:
-        """Tell whether a peer showed a block as part of its own active chain, not merely announced it.
+        """Return whether a peer has claimed a block as part of its active chain, rather than only announcing it.
 
-        A block is announced before it is connected, so an honest peer may pass on one that breaks a rule of
-        the state; only a peer that vouches for such a block is to blame for it.
+        Blocks are announced before they are connected, so an honest peer may relay one that breaks a state
+        rule. Only a peer that claims such a block is to blame for it.
         """
         state, node = self._peers.get(peer), self._chain.tree.get(block_hash)
         return (
@@ -160,7 +175,7 @@ class Synchronizer:
     # Messages about headers.
 
     def on_status(self, peer: PeerId, message: Status, now: float) -> list[Action]:
-        """Note what a peer has; ask for headers when it has more work."""
+        """Record a peer's tip, and request headers if it claims more work than the best known header."""
         state = self._peers[peer]
         state.pruned_below = message.pruned_below
         state.tip_hash = message.tip_hash
@@ -175,24 +190,24 @@ class Synchronizer:
         return []
 
     def on_send_announcements(self, peer: PeerId, message: SendAnnouncements) -> list[Action]:
-        """Note how a peer wants to hear of blocks."""
+        """Record whether a peer wants high-bandwidth block announcements."""
         self._peers[peer].high_bandwidth = message.high_bandwidth
         return []
 
     def on_get_headers(self, peer: PeerId, message: GetHeaders) -> list[Action]:
-        """Serve headers of the active chain after the first hash that is known."""
+        """Answer `GetHeaders` with the active chain's headers after the first locator hash that is known."""
         return [self.headers.serve(peer, message)]
 
     def sift_headers(
         self, peer: PeerId, headers: Sequence[SealedHeader], *, now: float, now_ms: int
     ) -> Sifted:
-        """Say which headers of a message are to be stored; their seals may be checked before they are."""
+        """Select the received headers to store. The caller may verify their signatures before `store_headers`."""
         return self.headers.sift(peer, headers, now=now, now_ms=now_ms)
 
     def store_headers(
         self, peer: PeerId, sifted: Sifted, *, now: float, now_ms: int, seals_checked: bool = False
     ) -> list[Action]:
-        """Store what :meth:`sift_headers` returned; ask for more headers when there are some, and for bodies."""
+        """Store the headers that :meth:`sift_headers` selected, then request further headers and missing bodies."""
         if sifted.actions:
             return list(sifted.actions)
         state = self._peers[peer]
@@ -218,14 +233,14 @@ class Synchronizer:
         now_ms: int,
         seals_checked: bool = False,
     ) -> list[Action]:
-        """Take a message of headers in one step."""
+        """Handle a `Headers` message by calling :meth:`sift_headers` and :meth:`store_headers`."""
         sifted = self.sift_headers(peer, headers, now=now, now_ms=now_ms)
         return self.store_headers(peer, sifted, now=now, now_ms=now_ms, seals_checked=seals_checked)
 
     def on_announce_block(
         self, peer: PeerId, message: AnnounceBlock, *, now: float, now_ms: int
     ) -> list[Action]:
-        """Take a new header; rebuild its block from the mempool and ask for what is missing."""
+        """Accept an announced header, rebuild its block from the mempool, and request the missing statements."""
         sealed = SealedHeader.decode(message.sealed_header)
         state = self._peers[peer]
         state.note_known(sealed.hash, self._limits.announce_known)
@@ -241,7 +256,7 @@ class Synchronizer:
                 return [self.headers.ask(peer, now)]
             return []
         except RuleViolation as error:
-            # Announced before it was connected there: what only the state tells may not be known there yet.
+            # The peer announces a block before connecting it, so it may not have checked the state rules.
             return [] if error.code in UNKNOWN_TO_ANNOUNCERS else [blame(peer, error)]
         self.equivocations.on_header(node, now_ms)
         state.note_best(node, self._limits.announce_known)
@@ -250,33 +265,33 @@ class Synchronizer:
     # Messages about bodies.
 
     def on_get_body(self, peer: PeerId, message: GetBody) -> list[Action]:
-        """Serve the statements of a block from an index on, as many as one chunk holds."""
+        """Answer `GetBody` with as many of the block's statements as fit in one chunk."""
         return [self.served.answer(peer, message)]
 
     def on_get_leaves(self, peer: PeerId, message: GetLeaves) -> list[Action]:
-        """Serve the leaves of a block's body."""
+        """Answer `GetLeaves` with the leaf hashes of the block's statements."""
         return [self.served.answer_leaves(peer, message)]
 
     def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
-        """Check the leaves of a body against its header, and ask for the statements that are not here."""
+        """Verify a body's leaf hashes against its header, and request the statements that this node lacks."""
         return self._bodies.on_leaves(peer, message, now)
 
     def on_body_chunk(self, peer: PeerId, message: BodyChunk, now: float) -> list[Action]:
-        """Check a chunk against the header and its leaves; ask for the rest or finish the block."""
+        """Verify and add a received chunk of a block body, then request the rest or finish the block."""
         return self._bodies.on_body_chunk(peer, message, now)
 
     def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
-        """Give statements that came, with checked payloads, to the bodies that wait for them."""
+        """Add received statements to the partial block bodies that lack them. The caller checks payloads."""
         return self._bodies.on_statements(peer, statements, now)
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
-        """A peer lacks something: ask another one, or for the body instead of statements of it."""
+        """Handle `NotFound`: try another peer for a body, or request a body chunk instead of single statements."""
         return self._bodies.on_not_found(peer, message, now)
 
-    # The node's own news, and time.
+    # Local events and timers.
 
     def announce(self, block: Block) -> list[Action]:
-        """Tell peers of a block whose work, seal and body were checked, unless they have it or a better one."""
+        """Announce a block to peers that lack it and have no better one. Its work, signature and body must be valid."""
         node = self._chain.tree.get(block.hash)
         work = 0 if node is None else node.chainwork
         unaware = [
@@ -297,19 +312,19 @@ class Synchronizer:
         return actions
 
     def _has_better(self, state: SyncPeer, work: int) -> bool:
-        """Tell whether a block of a chain with so much work is no news to a peer, or none that it can use.
+        """Return whether a peer already has a chain with at least `work`, and so needs no announcement.
 
-        One whose chain this node refuses may have to be called away from it.
+        A chain that forks below a checkpoint does not count, because that peer may need to switch to ours.
         """
         return state.has_work(work) and not (state.best and self._bodies.paths.is_refused(state.best))
 
     def on_refused(self, block_hash: bytes, now: float) -> list[Action]:
-        """A finished block was not taken: when that was not the header's fault, its body is asked for again."""
+        """Download a rejected block's body again, unless the block has been marked invalid."""
         self._bodies.on_refused(block_hash)
         return self._bodies.schedule(now)
 
     def on_tip_changed(self, now: float) -> list[Action]:
-        """The active chain moved: bodies that are connected are no longer wanted, nor is an invalid chain's peer."""
+        """After a tip change, discard finished downloads, drop peers on invalid chains, and request more bodies."""
         actions: list[Action] = []
         for peer, state in self._peers.items():
             state.lacks = {item for item in state.lacks if not self._bodies.is_settled(item)}
@@ -323,7 +338,7 @@ class Synchronizer:
         return actions + self._bodies.schedule(now)
 
     def on_tick(self, now: float) -> list[Action]:
-        """Act on deadlines that have passed."""
+        """Handle timeouts, and send any status messages and requests that are due."""
         actions: list[Action] = []
         if self._news.is_due(self._chain.tree.tip.hash, now):
             actions += [Send(peer, self.status()) for peer in self._peers]
@@ -338,7 +353,7 @@ class Synchronizer:
         return actions + self._seek(now) + self._bodies.schedule(now)
 
     def _seek(self, now: float) -> list[Action]:
-        """Ask for the chain to which administrators call this node, while no peer showed it."""
+        """Periodically request headers from all peers while none has shown the branch of a pending checkpoint."""
         call = self._chain.call
         if call is None or not call.is_away:
             self._seek_at = 0.0
@@ -355,7 +370,7 @@ class Synchronizer:
             if state.headers_deadline is None
         ]
 
-    # Inside.
+    # Helpers.
 
     def _fill_announcers(self) -> list[Action]:
         peers = ((peer, state.outbound) for peer, state in self._peers.items())
@@ -371,5 +386,5 @@ class Synchronizer:
 
 
 def _tell(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:
-    """Tell peers how to announce blocks from now on."""
+    """Return the `SendAnnouncements` actions that switch peers into or out of high-bandwidth mode."""
     return [Send(peer, SendAnnouncements(high_bandwidth=high)) for peer, high in changes]

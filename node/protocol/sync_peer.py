@@ -1,7 +1,4 @@
-"""What the synchroniser remembers: its limits, and each peer.
-
-Owns plain state; what is done with it is `sync`'s.
-"""
+"""Defines the data that `sync` works with: its limits, its interface to the chain, and its state for each peer."""
 
 from __future__ import annotations
 
@@ -33,35 +30,35 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Call:
-    """A block off the active chain that a quorum of administrators vouched for."""
+    """A pending checkpoint: a block outside the active chain that a quorum of administrators has signed."""
 
     block_hash: bytes
     node: HeaderNode | None
-    """None: its header is not here."""
+    """The block's entry in the block tree, or None if its header has not been received."""
     is_away: bool
-    """Whether blocks have to go to get there; else it is further up on this chain."""
+    """Whether reaching the block needs a reorganisation. If False, it extends the active chain."""
     is_refused: bool
-    """Whether this node stays all the same."""
+    """Whether this node refuses to switch to the block's branch despite the checkpoint."""
 
 
 class ChainPort(Protocol):
-    """What the synchroniser needs of a chain state."""
+    """The interface through which the synchroniser reads the chain and adds headers to it."""
 
     tree: BlockTree
 
     @property
     def pruned_below(self) -> int:
-        """Height below which there are no bodies here."""
+        """Height below which this node has pruned block bodies."""
         ...
 
     @property
     def lowest_fork(self) -> int:
-        """Height below which no branch is followed."""
+        """Lowest height at which a branch may fork from the active chain and still be followed."""
         ...
 
     @property
     def call(self) -> Call | None:
-        """The block off this chain to which administrators call this node, whatever the work."""
+        """The pending checkpoint outside the active chain, if any. The node follows it regardless of work."""
         ...
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
@@ -69,11 +66,11 @@ class ChainPort(Protocol):
         ...
 
     def block(self, block_hash: bytes) -> Block | None:
-        """Return a block whose body is here."""
+        """Return a block by its hash, or None if its body is not stored."""
         ...
 
     def sealed_header(self, block_hash: bytes) -> SealedHeader | None:
-        """Return a known header."""
+        """Return a signed header by its hash, or None if it is unknown."""
         ...
 
     def sealed_headers(self, nodes: Sequence[HeaderNode]) -> tuple[bytes, ...]:
@@ -83,54 +80,58 @@ class ChainPort(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SyncLimits:
-    """Policy of the synchroniser; times in seconds."""
+    """Limits and timeouts of chain synchronisation. Times are in seconds."""
 
     window_blocks: int = 256
-    """Missing bodies, from the lowest on, that may be under way or waiting at once."""
+    """Size of the download window: how many blocks, from the first missing body, may be requested."""
     in_flight_per_peer: int = MAX_IN_FLIGHT
     in_flight_bytes: int = MAX_IN_FLIGHT_BYTES
-    """Bytes of bodies that are put together, of all peers, past which no more are asked for."""
+    """Limit on the total size of the bodies being downloaded from all peers."""
     ready_bytes: int = 64 * 2**20
-    """Bytes of finished bodies that wait to be connected, past which no more are asked for."""
+    """Limit on the total size of complete blocks waiting to be connected. Above it, downloading pauses."""
     assemblies: int = 512
-    """Bodies that are put together at once, past which announced blocks wait for their turn."""
+    """Most partial bodies at one time. Beyond this, announced blocks are left to the download schedule."""
     minimum_chainwork: int = 0
     """Chains with less work than this are not downloaded."""
     margin_blocks: int = 144
-    """Headers of chains that have this many blocks' work less than the tip are stored as they come."""
+    """A chain within this many blocks' work of the tip has its headers stored without presync."""
     headers_ahead: int = MAX_HEADERS_AHEAD
-    """Headers of one peer above the tip, past which it is asked for more only as bodies arrive."""
+    """How far a peer's headers may run ahead of the tip before header requests wait for bodies to catch up."""
     announcers: int = MAX_ANNOUNCERS
-    """Peers that are asked to announce blocks with leaves."""
+    """Number of peers asked to announce blocks in high-bandwidth mode."""
     announcer_swap: float = 10.0
-    """Least time between two peers' taking over such a place."""
+    """Minimum time between two replacements of a high-bandwidth peer."""
     headers_timeout: float = 20.0
     body_timeout: float = 20.0
-    """Longest silence of a peer that owes bodies. Doubles with each stall of a peer, up to ``body_timeout_max``; halves
-    with each chunk."""
+    """Initial time that a peer may stay silent while a body request is pending.
+
+    It doubles with each timeout, up to `body_timeout_max`, and halves with each chunk received.
+    """
     body_timeout_max: float = 120.0
-    """Also the longest time that one peer may take over one body, without what it was asked for before."""
+    """Upper bound of `body_timeout`, and the time allowed for one whole body, excluding time queued."""
     body_bytes_per_second: int = 32 * 2**10
-    """A body that is too large to come in that time at this rate may take longer; others may bring the rest of it."""
+    """Minimum download rate, which extends the time allowed for very large bodies."""
     window_timeout: float = 2.0
-    """Until the lowest body is asked of another peer when the window is full and all of it was asked for. Doubles
-    each time, up to ``window_timeout_max``; halves with each body."""
+    """Initial time that one peer may stall a full download window before its body is requested elsewhere.
+
+    It doubles with each stall, up to `window_timeout_max`, and halves with each body received.
+    """
     window_timeout_max: float = 64.0
     future_retry: float = 30.0
-    """Until headers that came from the future are asked for again."""
+    """Delay before headers that had future timestamps are requested again."""
     seek_again: float = 10.0
-    """Until peers are asked again for a chain that administrators vouched for and nobody showed."""
+    """Interval between header requests for a checkpointed branch that no peer has shown yet."""
     overdue: int = 64
-    """Answers remembered per peer that may come after their deadline."""
+    """Most timed-out chunk requests remembered per peer, so that late replies are recognised."""
     status_seconds: float = 10.0
-    """Least time between two messages that tell peers of this node's new tip."""
+    """Minimum interval between the `Status` messages that report a new tip to peers."""
     announce_known: int = 512
-    """Block hashes remembered per peer, so that nothing is announced back."""
+    """Most block hashes remembered as known to one peer, so that they are not announced back to it."""
     stalls_until_drop: int = 3
-    """Answers that a peer may be late with before it brings another whole body."""
+    """Number of timeouts, with no complete body in between, after which a peer is disconnected."""
 
     def body_seconds(self, size_bytes: int) -> float:
-        """Return how long a peer may take over a body."""
+        """Return the time allowed for downloading a block body of this size."""
         return max(self.body_timeout_max, size_bytes / self.body_bytes_per_second)
 
 
@@ -139,92 +140,94 @@ DEFAULT_LIMITS = SyncLimits()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ask:
-    """What one peer was asked for of one block."""
+    """A pending request to one peer for all or part of one block body."""
 
     deadline: float
-    """When it is late if the peer answers nothing until then."""
+    """Monotonic time at which the request expires if the peer sends no reply of any kind."""
     since: float
-    """When it was first asked for the body, later by what it had to answer before."""
+    """Time of the first request to this peer for this body, moved forward by any time spent queued."""
     start: int | None
-    """First statement of the chunk; None when statements were asked for by leaf, or the leaves themselves."""
+    """Index of the requested chunk's first statement, or None if the request is not for a chunk."""
     is_leaves: bool = False
-    """Whether it was asked for the leaves alone."""
+    """Whether the request is for the list of leaf hashes only."""
     asked: float = 0.0
-    """When it was asked this."""
+    """Monotonic time at which this request was sent."""
     leaves: frozenset[bytes] = frozenset()
-    """Those of the statements that it was asked for by leaf."""
+    """Leaf hashes of the statements requested individually, if any."""
     download: Download | None = None
-    """The body that the answer is for."""
+    """The download that the reply belongs to."""
 
     def is_late(
         self, now: float, limits: SyncLimits, clock: AnswerClock | None = None, size_bytes: int = 0
     ) -> bool:
-        """Tell whether the peer is silent, or took too long over the whole body, the first of those that it owes."""
+        """Return whether the peer's oldest request has timed out, through silence or a too slow download."""
         clock = clock or AnswerClock()
         return self.is_silent(now, clock) or self.own_seconds(now, clock) >= limits.body_seconds(size_bytes)
 
     def is_silent(self, now: float, clock: AnswerClock) -> bool:
-        """Tell whether the peer answered nothing for too long."""
+        """Return whether the peer has sent no reply of any kind for longer than this request's timeout."""
         return now - max(self.asked, clock.heard) >= self.deadline - self.asked
 
     def own_seconds(self, now: float, clock: AnswerClock) -> float:
-        """Return how long the peer has had for the body, the first of those that it owes."""
+        """Return how long the peer has spent on this body, excluding time queued. Valid for its oldest request."""
         return now - self.since - clock.waited(self.asked)
 
 
 @dataclass(slots=True, kw_only=True)
 class SyncPeer:
-    """What is known of one peer."""
+    """The synchroniser's state for one connected peer."""
 
     timeout: float
     best: HeaderNode | None = None
-    """Most work that it is known to have."""
+    """The block with the most chainwork that the peer is known to have."""
     vouched: HeaderNode | None = None
-    """Most work that it showed as its own active chain."""
+    """The block with the most chainwork that the peer has claimed as part of its active chain."""
     shown: HeaderNode | None = None
-    """What it showed last as its own active chain, whatever the work."""
+    """The block that the peer most recently presented as the end of its active chain, regardless of work."""
     tip_hash: bytes = b""
-    """Tip that its Status named."""
+    """The tip hash in the peer's last `Status` message."""
     pruned_below: int = 0
     high_bandwidth: bool = False
-    """Whether it wants to hear of blocks with their leaves."""
+    """Whether the peer wants block announcements to include the statements' leaf hashes."""
     outbound: bool = False
     has_get_leaves: bool = False
-    """Whether it can be asked for the leaves of a body alone."""
+    """Whether the peer's protocol version supports `GetLeaves`."""
     presync: Presync | None = None
-    """Its chain, while that has too little work to be stored."""
+    """The presync of the peer's header chain, while that chain has too little work to be stored."""
     is_ahead: bool = False
-    """Its chain goes on, but bodies have to come first."""
+    """Whether header requests to this peer are paused until the body download catches up."""
     headers_deadline: float | None = None
     ask_again: float | None = None
-    """When to ask for headers that came from the future."""
+    """Time at which to request again the headers that had future timestamps."""
     headers_end: HeaderNode | None = None
-    """Last header of its last full message."""
+    """The last header of the peer's most recent full `Headers` message."""
     in_flight: dict[bytes, Ask] = field(default_factory=dict)
-    """What it owes an answer to, by block; what was asked first is first."""
+    """Pending body requests to this peer, by block hash, oldest first."""
     overdue: OrderedDict[tuple[bytes, int], int] = field(default_factory=OrderedDict)
-    """Chunks, by block and start, that it may still send although they were given up, and how often."""
+    """Number of cancelled requests for each (block hash, start index), whose replies may still arrive."""
     lacks: set[bytes] = field(default_factory=set)
-    """Bodies that it was asked for and does not have."""
+    """Hashes of the blocks whose bodies the peer reported as not found."""
     known: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     stalls: int = 0
     clock: AnswerClock = field(default_factory=AnswerClock)
 
     def may_have(self, node: HeaderNode) -> bool:
-        """Tell whether the peer did not say that it lacks a body, or that it pruned it."""
+        """Return False if the peer has pruned this block's body or reported it as not found."""
         return node.hash not in self.lacks and node.height >= self.pruned_below
 
     def has_work(self, chainwork: int) -> bool:
-        """Tell whether the peer has a valid chain of at least this work, so that a block on top of less is no news.
+        """Return whether the peer is known to have a valid chain with at least this much work.
 
-        A block that it passed on in good faith may have been found invalid since: the peer left it as this node did.
+        A best block that has since proved invalid does not count, because an honest peer has abandoned it
+        too.
         """
         return self.best is not None and not self.best.invalid and self.best.chainwork >= chainwork
 
     def on_answer(self, now: float, limits: SyncLimits, *, whole: bool = False, asked: float = 0.0) -> None:
-        """It brought something that it was asked for at `asked`; by default, before all else that it owes.
+        """Record a reply to the request sent at time `asked`, and shorten the peer's timeout.
 
-        `whole`: that completed a body, so it is forgiven for what it was late with.
+        `asked` defaults to a time before all pending requests. `whole` means that the reply completed a body,
+        which resets the peer's count of timeouts.
         """
         self.timeout = max(limits.body_timeout, self.timeout / 2)
         self.clock.on_answer(asked, now)
@@ -232,7 +235,7 @@ class SyncPeer:
             self.stalls = 0
 
     def give_up(self, block_hash: bytes, limits: SyncLimits) -> None:
-        """Take back what it was asked for of a block; its answer may come all the same."""
+        """Cancel the pending request for a block, but remember it in case the reply arrives late."""
         ask = self.in_flight.pop(block_hash)
         if ask.start is not None:
             chunk = block_hash, ask.start
@@ -241,14 +244,14 @@ class SyncPeer:
                 self.overdue.popitem(last=False)
 
     def take_overdue(self, block_hash: bytes, start: int) -> bool:
-        """Note that a chunk came; tell whether it was given up before."""
+        """Return whether a received chunk answers a cancelled request, and if so forget that request."""
         times = self.overdue.pop((block_hash, start), 0)
         if times > 1:
             self.overdue[block_hash, start] = times - 1
         return times > 0
 
     def note_best(self, node: HeaderNode, limit: int, *, vouched: bool = False) -> None:
-        """Remember that the peer has a chain; `vouched`: that it showed it as its own."""
+        """Record that the peer has this block. `vouched` means that it claimed the block for its active chain."""
         if self.best is None or node.chainwork > self.best.chainwork or self.best.invalid:
             self.best = node
             self.lacks.clear()
@@ -259,7 +262,7 @@ class SyncPeer:
         self.note_known(node.hash, limit)
 
     def note_known(self, block_hash: bytes, limit: int) -> None:
-        """Remember that the peer knows a block."""
+        """Record that the peer knows a block, keeping only the latest `limit` hashes."""
         self.known[block_hash] = None
         self.known.move_to_end(block_hash)
         while len(self.known) > limit:
@@ -267,14 +270,14 @@ class SyncPeer:
 
 
 def blame(peer: PeerId, error: ConsensusError) -> Action:
-    """Return what becomes of a peer that broke a rule."""
+    """Return the action for a peer that broke a rule: punish it, or only disconnect it if the rule has no penalty."""
     if isinstance(error, RuleViolation) and not error.rule.punish:
         return DropPeer(peer, error.code, error.message)
     return Punish(peer, error.code, error.message)
 
 
 def is_ancestor(node: HeaderNode, of: HeaderNode) -> bool:
-    """Tell whether ``node`` is ``of`` or below it, step by step; `BlockTree.is_ancestor` needs no steps on its chain."""
+    """Return whether `node` is `of` or an ancestor of it. `BlockTree.is_ancestor` is faster on the active chain."""
     item: HeaderNode | None = of
     while item is not None and item.height > node.height:
         item = item.parent

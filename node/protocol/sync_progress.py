@@ -1,8 +1,8 @@
-"""How far behind a node is, from what its peers showed: pure, and not to be fooled by what they merely claim.
+"""Estimates how far the node is behind its peers, and how long catching up will take.
 
-Owns which chain counts: the one with most work whose headers a peer showed, with more work than the tip and enough
-to be downloaded, and whose next body that peer may have. A chain that only peers show which let this node wait
-counts while there is no other one.
+The target is the downloadable chain with the most work. It is judged by received headers, so a peer cannot
+mislead the estimate by merely claiming a height. Peers that have timed out count only if no responsive peer
+offers a chain.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ from .sync_peer import SyncPeer
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Behind:
-    """What a node misses of the best chain that it can have."""
+    """How far a node is behind the best chain that it can download from its peers."""
 
     height: int
-    """Of that chain; the tip's own when there is none."""
+    """Height of the best downloadable chain, or of the local tip if that is higher."""
     blocks: int
-    """How many blocks the tip is below it."""
+    """Number of blocks between the local tip and the best downloadable chain's height."""
     bodies: int
-    """Bodies on the way there that are not here."""
+    """Number of block bodies of the best chain that remain to be downloaded."""
     checked_height: int
-    """Height up to which a chain of too little work, so far, was looked at; 0 when none is."""
+    """Height reached by the first or second pass of header presync, or 0 if no presync is running."""
 
     @property
     def progress(self) -> float:
-        """Share of that chain's blocks whose bodies need not be downloaded any more, 0 to 1."""
+        """Fraction of the best chain's block bodies that need no further download, from 0 to 1."""
         return 1.0 if not self.height else 1.0 - min(self.bodies, self.height) / self.height
 
 
@@ -55,27 +55,27 @@ def how_far_behind(tip: HeaderNode, paths: ChainPaths, peers: Iterable[SyncPeer]
 
 
 class BlockRate:
-    """Blocks per second over the last seconds, of which there may be fewer than the window has."""
+    """Measures the blocks connected per second over a sliding time window."""
 
     def __init__(self, window_seconds: float, now: float) -> None:
-        """Begin to count at `now`, on a monotonic clock."""
+        """Start measuring at `now`, in monotonic seconds."""
         self._window_seconds = window_seconds
         self._began = now
         self._counted: deque[tuple[float, int]] = deque()
 
     def note(self, blocks: int, now: float) -> None:
-        """Count blocks that were connected."""
+        """Record that this many blocks were connected."""
         self._forget(now)
         self._counted.append((now, blocks))
 
     def per_second(self, now: float) -> float:
-        """Return the rate; 0 when nothing was connected in the window."""
+        """Return the blocks connected per second within the window, or 0 if there were none."""
         self._forget(now)
         seconds = min(self._window_seconds, now - self._began)
         return sum(blocks for _, blocks in self._counted) / seconds if seconds > 0 else 0.0
 
     def eta_seconds(self, blocks: int, now: float) -> float | None:
-        """Return how long so many blocks take at this rate; None when there are none or nobody knows."""
+        """Return the estimated time to connect this many blocks, or None if there are none or the rate is 0."""
         rate = self.per_second(now)
         return blocks / rate if blocks and rate else None
 

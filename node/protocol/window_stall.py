@@ -1,8 +1,8 @@
-"""Who holds up the whole download: the peer that owes the lowest body while nothing else of the window can be asked for.
+"""Detects a peer that stalls the block download by not delivering the lowest body of a full window.
 
-Owns how long that may take. Others brought a window of bodies in the meantime, so they are asked for this one, too, long
-before its own deadline. Nobody is blamed: a peer that is silent meets that deadline. The time doubles each time, since
-perhaps the whole network is slow. At the end of a chain others are asked after the time that a peer may be silent.
+That body is then requested from another peer, long before its normal timeout. The slow peer is not penalised
+here; a silent one will reach the normal timeout. The stall timeout doubles each time, in case the whole
+network is slow. Near the end of a chain, where the window is not full, `body_timeout` applies instead.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from .sync_peer import SyncLimits, SyncPeer
 
 
 class WindowStall:
-    """Finds the peer that holds up the whole download."""
+    """Finds the peer whose slow reply keeps the block download window from advancing."""
 
     def __init__(
         self,
@@ -25,7 +25,7 @@ class WindowStall:
         ready: Container[bytes],
         limits: SyncLimits,
     ) -> None:
-        """`asked`: who owes which body; `ready`: the bodies that are being connected."""
+        """`asked` maps block hashes to the responsible peer; `ready` has the blocks waiting to be connected."""
         self._peers = peers
         self._paths = paths
         self._asked = asked
@@ -34,11 +34,11 @@ class WindowStall:
         self.timeout = limits.window_timeout
 
     def on_body(self) -> None:
-        """A whole body came."""
+        """Halve the stall timeout, down to its initial value, after a complete body has arrived."""
         self.timeout = max(self._limits.window_timeout, self.timeout / 2)
 
     def find(self, now: float) -> tuple[PeerId, bytes] | None:
-        """Return who holds up the download with which body; it is to be asked of another peer."""
+        """Return the stalling peer and the block hash to request elsewhere, or None if no peer is stalling."""
         for path in self._paths.each(self._peers.values()):
             block_hash = self._lowest(path)
             owner = None if block_hash is None else self._asked.get(block_hash)
@@ -54,7 +54,7 @@ class WindowStall:
         return None
 
     def _lowest(self, path: ChainPath) -> bytes | None:
-        """Return the lowest body on its way, when nothing more of the window can be asked for before it comes."""
+        """Return the hash of the lowest pending block, if every missing body in the window has been requested."""
         missing = (node.hash for node in path.window(self._limits.window_blocks))
         under_way = [block_hash for block_hash in missing if block_hash not in self._ready]
         return under_way[0] if under_way and all(item in self._asked for item in under_way) else None

@@ -1,1 +1,1 @@
-"""API tokens, and which of them may call which route."""
+"""Authentication for the HTTP API: tokens, their scopes, and access to the admin routes."""

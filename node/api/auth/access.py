@@ -1,8 +1,8 @@
-"""Who may call which route: reads, writes with the API token, and what is the operator's alone.
+"""Controls access to the admin routes, which add, remove and ban peers.
 
-Owns the rule and its order, nothing of what the routes do. The operator's routes (`routes.Access.ADMIN`) change whom this
-node talks to. They take a token of their own, so that whoever may submit cannot cut the node off from its network, and
-answer to this machine only, unless the operator named other addresses (as Bitcoin Core's `rpcallowip`).
+These routes need a separate token, so that a client that may submit statements cannot cut the node off from
+its network. They accept requests only from the node's own machine and from addresses that the operator lists,
+like Bitcoin Core's `rpcallowip`.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ CHALLENGE: Final = 'Basic realm="facechain", Bearer'
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AdminAccess:
-    """Who may change whom the node talks to."""
+    """The token and the client addresses that give access to the admin routes."""
 
     token: str = ""
-    """Empty: nobody."""
+    """The admin token. If it is empty, only named tokens with the admin scope are accepted."""
     networks: Sequence[PeerPattern] = ()
-    """Addresses beside this machine's own."""
+    """Networks from which admin requests are accepted, in addition to loopback."""
 
     def check(self, request: web.Request, tokens: Tokens | None = None) -> None:
-        """Refuse a request from elsewhere, or without this token or one of `tokens`; raises ApiProblem 403 or 401."""
+        """Raise `ApiProblem` 403 if the client's address is not allowed, or 401 if it has no admin token."""
         remote = request.remote or ""
         if not self._may_come_from(remote):
             raise ApiProblem(
@@ -58,7 +58,7 @@ class AdminAccess:
 
 
 def token_required(code: str, what: str, given: str) -> ApiProblem:
-    """Return the answer to a request without the right token."""
+    """Return the 401 error for a request whose token is missing or invalid."""
     return ApiProblem(
         401,
         code,

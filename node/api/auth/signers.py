@@ -1,6 +1,7 @@
-"""Ledger keys that sign for the holder of a token, sealed so that only the token opens them.
+"""Encrypts a signing key under an API token, so that the node can sign on behalf of the token's holder.
 
-Owns the sealing. Neither the data directory nor the running node can sign with such a key by itself.
+Only a request that carries the token can decrypt the key. Neither the data directory nor the running node is
+enough to sign with it.
 """
 
 from __future__ import annotations
@@ -18,24 +19,24 @@ from ....consensus.base.signing import LedgerKey
 PURPOSE: Final = b"facechain/token-signer/v1"
 KEY_BYTES: Final = 32
 NONCE: Final = bytes(12)
-"""Constant: a token is random and seals one key, once."""
+"""A fixed nonce is safe here, because each token is random and encrypts exactly one key, once."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SealedSigner:
-    """A ledger key as it lies beside the hash of its token."""
+    """A signing key encrypted under an API token: its public key, and the ciphertext in `box`."""
 
     public: bytes
     box: bytes
 
     @classmethod
     def seal(cls, key: LedgerKey, token: bytes) -> Self:
-        """Lock a key with a new token."""
+        """Encrypt a signing key under a newly created token."""
         seed = key.private_key.private_bytes_raw()
         return cls(public=key.public, box=_cipher(token).encrypt(NONCE, seed, key.public))
 
     def open(self, token: bytes) -> LedgerKey:
-        """Return the key; ValueError when this is not its token, or the box was changed."""
+        """Decrypt the signing key. Raises `ValueError` if the token is wrong or the ciphertext was altered."""
         try:
             return LedgerKey.from_seed(_cipher(token).decrypt(NONCE, self.box, self.public))
         except InvalidTag as error:

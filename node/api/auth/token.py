@@ -1,7 +1,6 @@
-"""The token that writes (and, when configured, reads) must carry.
+"""Creates, loads and checks the node's main API token, which is required for writes and optionally for reads.
 
-Owns its file and the comparison. A token is 32 random bytes as hex; the comparison takes the same time
-wherever the texts differ.
+A token is 32 random bytes in hex. Tokens are compared in constant time.
 """
 
 from __future__ import annotations
@@ -21,26 +20,26 @@ TOKEN_FILE_BYTES_MAX: Final = 1024
 
 
 class TokenFileError(Exception):
-    """The token file holds no usable token."""
+    """A token file is malformed, or a token name is invalid."""
 
     code: Final = "api-token"
 
     def diagnostics(self) -> str:
-        """Return the failure as one line for a person."""
+        """Return the error as one line for the user."""
         return f"{self.code}: {self}"
 
 
 def load_or_create_token(path: Path) -> str:
-    """Return the token in `path`; the first start makes the file, mode 0600.
+    """Return the token stored in `path`, first creating the file with mode 0600 if it does not exist.
 
     Raises:
-        TokenFileError: too short, too long, or not ASCII.
-        TooOpen: others may read the file.
-        OSError: it can be neither read nor made.
+        TokenFileError: the token is too short, too long, or not ASCII.
+        TooOpen: other users can read the file.
+        OSError: the file cannot be read or created.
     """
     if not path.exists():
         path.parent.mkdir(parents=True, exist_ok=True)
-        with contextlib.suppress(FileExistsError):  # another process was faster: its token is as good
+        with contextlib.suppress(FileExistsError):  # another process created it first; use that token
             create_private_file(path, secrets.token_hex(TOKEN_BYTES).encode() + b"\n")
     content = read_private_file(path, max_bytes=TOKEN_FILE_BYTES_MAX)
     token = content.strip()
@@ -53,13 +52,13 @@ def load_or_create_token(path: Path) -> str:
 
 
 def carries_token(authorization: str, token: str) -> bool:
-    """Tell whether an Authorization header holds the token: as Bearer, or as password of Basic (for browsers)."""
+    """Return whether an Authorization header has `token` as its Bearer token or, for browsers, Basic password."""
     given = given_token(authorization)
     return given is not None and hmac.compare_digest(given, token.encode())
 
 
 def given_token(authorization: str) -> bytes | None:
-    """Return the token in an Authorization header, None when it holds none."""
+    """Return the Bearer token or Basic password in an Authorization header, or None if it has neither."""
     scheme, _, value = authorization.partition(" ")
     given = value.strip()
     if scheme.lower() == "basic":

@@ -1,7 +1,7 @@
-"""Further tokens for the API, each with a name and a scope: one for each program, so that one can be taken back.
+"""Manages named API tokens, so that each client program can have its own scope and be revoked separately.
 
-Owns the folder `tokens/` of a data directory: a file for each, with the hash of the token and not the token. The node sees
-at the next request what was added or removed. A token may sign with a ledger key, which only the token opens.
+The data directory's `tokens/` folder has one file per token, which stores only the token's hash. Changes take
+effect at the next request. A token can also carry an encrypted signing key (see `signers`).
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ FORMAT: Final = "facechain-token-1"
 
 
 class Scope(StrEnum):
-    """What a token opens."""
+    """The set of API routes that a named token may call."""
 
     READ = "read"
-    """Reads, where the operator wants a token for them."""
+    """Allows reading, on a node that requires a token for reads."""
     SUBMIT = "submit"
-    """Reads and writes, as the token in `api-token`."""
+    """Allows reading and writing, like the token in the file `api-token`."""
     ADMIN = "admin"
-    """The operator's routes alone, as the token in `admin-token`, and from the same addresses."""
+    """Allows only the admin routes, like the token in the file `admin-token`, and from the same addresses."""
 
 
 _OPENS: Final = {
@@ -45,38 +45,38 @@ _OPENS: Final = {
     Scope.SUBMIT: {Scope.SUBMIT},
     Scope.ADMIN: {Scope.ADMIN},
 }
-"""By what a request needs: the scopes that will do."""
+"""Maps the scope that a request needs to the token scopes that satisfy it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamedToken:
-    """A token as it is kept."""
+    """The stored record of a named API token. It contains the token's hash, not the token."""
 
     name: str
     scope: Scope
     digest: bytes
-    """SHA-256 of the token, which is random: nobody finds it by trying."""
+    """SHA-256 of the token. A fast hash is enough, because the token is random and cannot be guessed."""
     signer: SealedSigner | None = None
-    """The ledger key under which the holder's pictures are registered."""
+    """The encrypted key that signs the registrations of images sent with this token, if any."""
 
 
 class Tokens:
-    """The named tokens of a data directory; none without a folder."""
+    """The named API tokens stored in a folder. Without a folder, there are none."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        """Look at `folder`, which need not exist yet."""
+        """`folder` need not exist yet."""
         self._folder = folder
         self._seen_ns = 0
         self._known: dict[bytes, NamedToken] = {}
 
     def open(self, authorization: str, needed: Scope) -> bool:
-        """Tell whether an Authorization header holds a token that will do."""
+        """Return whether an Authorization header carries a named token whose scope covers `needed`."""
         given = given_token(authorization)
         found = None if given is None else self._find(given)
         return found is not None and found.scope in _OPENS[needed]
 
     def signer(self, authorization: str) -> LedgerKey | None:
-        """Return the key that the token in an Authorization header signs with, None when it has none."""
+        """Return the signing key attached to the token in an Authorization header, or None if there is none."""
         given = given_token(authorization)
         found = None if given is None else self._find(given)
         if given is None or found is None or found.signer is None:
@@ -100,14 +100,14 @@ class Tokens:
         return self._known.get(sha256(given))
 
     def all(self) -> list[NamedToken]:
-        """Return all tokens by name; raises TokenFileError or TooOpen."""
+        """Return all named tokens, sorted by name. Raises `TokenFileError` or `TooOpen` for a bad token file."""
         return [_read(path) for path in self._files()]
 
     def _files(self) -> list[Path]:
         return [] if self._folder is None else sorted(self._folder.glob(f"*{SUFFIX}"))
 
     def _readable(self) -> Iterator[NamedToken]:
-        """Yield the tokens. One whose file is damaged or open to others opens nothing."""
+        """Yield the stored tokens, logging and skipping files that are damaged or readable by other users."""
         for path in self._files():
             try:
                 yield _read(path)
@@ -115,9 +115,10 @@ class Tokens:
                 _log.warning("a token file is ignored: %s", error)
 
     def add(self, name: str, scope: Scope, key: LedgerKey | None = None) -> str:
-        """Make a token and return it: nobody can read it later. FileExistsError when the name is taken.
+        """Create a named token and return it. Only its hash is stored, so it cannot be shown again.
 
-        `key`: signs for whoever has the token.
+        If `key` is given, the node signs with it on behalf of the token's holder. Raises `FileExistsError` if
+        the name is taken.
         """
         token = secrets.token_hex(TOKEN_BYTES)
         path = self._path(name)
@@ -134,7 +135,7 @@ class Tokens:
         return token
 
     def drop(self, name: str) -> None:
-        """Take a token back; FileNotFoundError when there is none of that name."""
+        """Revoke a named token. Raises `FileNotFoundError` if there is none with that name."""
         self._path(name).unlink()
 
     def _path(self, name: str) -> Path:

@@ -1,1 +1,1 @@
-"""What all handlers are built on: limits, errors, snapshots of the chain and stored images."""
+"""Shared infrastructure of the HTTP handlers: limits, errors, chain snapshots and stored images."""

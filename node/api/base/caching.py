@@ -1,7 +1,6 @@
-"""Answers that a client has already: their tags, and 304 instead of sending them again (RFC 9110, section 13.1.2).
+"""Implements HTTP caching with ETags and 304 Not Modified responses (RFC 9110, section 13.1.2).
 
-Owns the headers ETag, If-None-Match and Cache-Control of answers that may be kept. Whatever says nothing of itself is
-never stored (`context.SECURITY_HEADERS`).
+A response that sets no Cache-Control header gets `no-store` from `context.SECURITY_HEADERS`.
 """
 
 from __future__ import annotations
@@ -13,16 +12,16 @@ from aiohttp import web
 from ....consensus.base.hashing import sha256
 
 IMMUTABLE: Final = "public, max-age=31536000, immutable"
-"""For what can never change under its address."""
+"""Cache-Control value for a resource that never changes under its URL."""
 
 ASK_AGAIN: Final = "private, no-cache"
-"""For what may be kept, but only by who asked, and only if it is asked for again with its tag."""
+"""Cache-Control value that lets only the client cache a response, and makes it revalidate the ETag each time."""
 
 _TAG_BYTES: Final = 16
 
 
 def tagged(response: web.Response) -> web.Response:
-    """Give an answer a tag that follows from its bytes."""
+    """Add an ETag derived from the body to a response, and require clients to revalidate it."""
     body = response.body
     if isinstance(body, bytes):
         response.headers["ETag"] = f'"{sha256(body)[:_TAG_BYTES].hex()}"'
@@ -31,7 +30,7 @@ def tagged(response: web.Response) -> web.Response:
 
 
 def unless_known(request: web.Request, response: web.StreamResponse) -> web.StreamResponse:
-    """Return the answer, or 304 without a body when the client names its tag."""
+    """Return 304 Not Modified if the request's If-None-Match has the response's ETag, and otherwise the response."""
     asked, tag = request.headers.get("If-None-Match"), response.headers.get("ETag")
     if asked is None or tag is None or response.status != web.HTTPOk.status_code:
         return response

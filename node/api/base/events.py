@@ -1,7 +1,7 @@
-"""Events of a running node, and the hub that hands them to any number of listeners.
+"""Defines the events of a running node, and broadcasts them to subscribers.
 
-Owns the event types and bounded queues. A listener that does not keep up loses its subscription, never the
-node's memory. Not thread-safe: publish on the event loop's thread.
+Each subscriber has a bounded queue and is disconnected if it falls behind. This module is not thread-safe:
+publish events on the event loop's thread.
 """
 
 from __future__ import annotations
@@ -29,62 +29,62 @@ __all__ = [
 ]
 
 QUEUED_EVENTS_MAX: Final = 256
-"""Events that one listener may lag behind before it is cut off."""
+"""Most events queued for one subscriber. A subscriber that falls further behind is disconnected."""
 
 LISTENERS_MAX: Final = 128
-"""Listeners at a time."""
+"""Most event subscribers at one time."""
 
 
 class TooManyListeners(Exception):
-    """Every place of a listener is taken."""
+    """The node already has the maximum number of event subscribers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TipChanged:
-    """The active chain has another tip."""
+    """Event published when the active chain gets a new tip."""
 
     height: int
     hash: bytes
     time_ms: int
     statements: int
-    """Statements in the tip's body."""
+    """Number of statements in the new tip block."""
     disconnected: int = 0
-    """Blocks that left the active chain on the way."""
+    """Number of blocks that a reorganisation removed from the active chain, or 0."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReceiptChanged:
-    """A statement reached another receipt level, or was dropped."""
+    """Event published when a statement advances to a new receipt level or is dropped."""
 
     id: bytes
     receipt: str
-    """`queued`, `relayed`, `sealed`, `confirmed` or `refused`."""
+    """The statement's new receipt level: `queued`, `relayed`, `sealed`, `confirmed` or `refused`."""
     height: int | None = None
     code: str | None = None
-    """The rule, when it was dropped."""
+    """Code of the rule for which the statement was dropped, if it was."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreChanged:
-    """The store began to fail, or works again."""
+    """Event published when the store starts failing or recovers."""
 
     ok: bool
     reason: str | None
-    """Why it fails."""
+    """Why the store is failing, or None if it has recovered."""
 
 
 Event = TipChanged | ReceiptChanged | StoreChanged | ReorgAlarm | Equivocation
 
 
 class Subscription:
-    """The events of one listener, in order."""
+    """One subscriber's queue of node events."""
 
     def __init__(self) -> None:
         self._queue: asyncio.Queue[Event | None] = asyncio.Queue()
         self._open = True
 
     def offer(self, event: Event) -> bool:
-        """Queue an event; False when the listener lags too far behind and is cut off."""
+        """Queue an event, or end the subscription if its queue is full. Return whether it is still open."""
         if self._open and self._queue.qsize() >= QUEUED_EVENTS_MAX:
             self.end()
         elif self._open:
@@ -92,13 +92,13 @@ class Subscription:
         return self._open
 
     def end(self) -> None:
-        """Let the listener finish what is queued, then end."""
+        """Close the subscription. Events already queued are still delivered."""
         if self._open:
             self._open = False
             self._queue.put_nowait(None)
 
     async def next(self) -> Event | None:
-        """Wait for the next event; None when the subscription ended."""
+        """Wait for the next event, or return None when the subscription has ended."""
         return await self._queue.get()
 
     async def __aiter__(self) -> AsyncIterator[Event]:
@@ -107,7 +107,7 @@ class Subscription:
 
 
 class EventHub:
-    """Hands every published event to every listener."""
+    """Broadcasts the node's events to all subscribers."""
 
     def __init__(self) -> None:
         self._listeners: set[Subscription] = set()
@@ -117,12 +117,12 @@ class EventHub:
         return len(self._listeners)
 
     def publish(self, event: Event) -> None:
-        """Hand an event to all listeners; never waits."""
+        """Queue an event for all subscribers, without blocking."""
         self._listeners = {item for item in self._listeners if item.offer(event)}
 
     @contextmanager
     def subscribe(self) -> Iterator[Subscription]:
-        """Listen from now on; TooManyListeners when there is no place left."""
+        """Subscribe to future events. Raises `TooManyListeners` if the limit on subscribers is reached."""
         if len(self._listeners) >= LISTENERS_MAX:
             raise TooManyListeners
         subscription = Subscription()

@@ -1,7 +1,7 @@
-"""Small reads in groups: whatever the event loop asks in one turn is read in one go.
+"""Batches the small store reads that requests make during one iteration of the event loop.
 
-Owns when a group begins, in which thread, and who is told. Handing a question to a thread and back costs more than a look-up
-itself. Together, a hundred of them share that; and once many in a row took next to no time, the loop reads by itself.
+Handing a read to a thread and back costs more than the lookup itself, so a whole batch shares one hand-off.
+After many consecutive fast reads, batches run directly on the event loop until one is slow.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 QUICK_SECONDS: Final = 2e-3
-"""For a question: what the event loop may wait. A disk that has to be asked takes longer."""
+"""Longest time that one store read may block the event loop. A read that misses the page cache takes longer."""
 
 QUICK_BEFORE: Final = 100
-"""Quick answers in a row, since when the loop reads by itself."""
+"""Number of consecutive fast reads after which reads run on the event loop instead of in a thread."""
 
 
 class GroupedReads(Generic[Q, A]):
-    """Answers questions of one event loop in groups; while one is read, the next one gathers."""
+    """Runs concurrent reads in batches. While one batch is being read, the next one accumulates."""
 
     def __init__(self, executor: Executor, read: Callable[[Sequence[Q]], Sequence[A | Exception]]) -> None:
-        """``read`` returns the answers in order, each a value or what is to be raised."""
+        """`read` takes a batch of queries and returns, in order, a result or an exception for each."""
         self._executor = executor
         self._read = read
         self._quick = 0
@@ -34,17 +34,17 @@ class GroupedReads(Generic[Q, A]):
         self._is_under_way = False
 
     def expect_slow(self) -> None:
-        """Read in the executor again until answers are quick: what is read has changed."""
+        """Go back to reading in the executor until reads prove fast again. Call this when the data has changed."""
         self._quick = 0
 
     async def ask(self, question: Q) -> A:
-        """Return the answer to a question."""
+        """Add a query to the next batch, and wait for its result."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[A] = loop.create_future()
         self._waiting.append((question, answer))
         if not self._is_under_way:
             self._is_under_way = True
-            loop.call_soon(self._begin, loop)  # after the other requests of this turn
+            loop.call_soon(self._begin, loop)  # after this iteration's other requests
         return await answer
 
     def _begin(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -59,7 +59,7 @@ class GroupedReads(Generic[Q, A]):
             reading = loop.create_future()
             try:
                 reading.set_result(self._read_timed(questions))
-            except Exception as error:  # noqa: BLE001 - as from the executor
+            except Exception as error:  # noqa: BLE001 - pass it on, as the executor would
                 reading.set_exception(error)
         reading.add_done_callback(lambda done: self._tell(loop, group, done))
 
@@ -79,7 +79,7 @@ class GroupedReads(Generic[Q, A]):
         error = asyncio.CancelledError() if done.cancelled() else done.exception()
         answers = [error] * len(group) if error is not None else done.result()
         for (_, waiting), answer in zip(group, answers, strict=True):
-            if waiting.done():  # whoever asked has left
+            if waiting.done():  # the caller was cancelled
                 continue
             if isinstance(answer, BaseException):
                 waiting.set_exception(answer)

@@ -1,6 +1,6 @@
-"""Every limit of the HTTP API and the explorer that is not one of the wire's (`node/wire/limits.py`).
+"""Defines the size, count and time limits of the HTTP API and the explorer.
 
-Owns numbers only; all of them are this node's policy.
+All of them are local policy, not consensus. The limits of the peer protocol are in `node/wire/limits.py`.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from ...settings.config import UPLOADED_IMAGES_MIB
 from ...wire.limits import MAX_HTTP_BODY_BYTES
 
 READER_THREADS: Final = 4
-"""Threads in which the API reads the store, so that the event loop never waits for a disk."""
+"""Number of threads in which the API reads the store, so that disk access does not block the event loop."""
 
 BLOCKS_PER_PAGE: Final = 20
 BLOCKS_PER_PAGE_MAX: Final = 200
@@ -22,52 +22,54 @@ STAGES_PER_PAGE_MAX: Final = 100
 IMAGES_PER_PAGE: Final = 100
 IMAGES_PER_PAGE_MAX: Final = 1_000
 HASHES_LOOKED_UP_MAX: Final = 1_000
-"""Hashes in one `POST /v1/look-ups`."""
+"""Most hashes in one `POST /v1/look-ups` request."""
 
 GRANTS_MAX: Final = 1_000
-"""Grants of one batch that one answer lists, the newest."""
+"""Most viewer grants listed for one batch. The newest are kept."""
 
 CLAIMS_MAX: Final = 100
-"""Registrations of one image that one answer lists, oldest first."""
+"""Most registrations listed for one image, oldest first."""
 
 WATERMARKED_BATCHES_MAX: Final = 32
-"""Batches in which the picture of one watermark is looked for. More than one is an accident, or somebody's intention."""
+"""Most batches searched for one watermark code. More than one matches only by accident or by an attack."""
 
 TRAIL_STEPS_MAX: Final = 64
-"""Statements that one trail follows."""
+"""Most statements followed when tracing an image's provenance."""
 
 LOOKS_FOUND_DEFAULT: Final = 5
 LOOKS_FOUND_MAX: Final = 50
 LOOK_BITS: Final = 256
 LOOKS_ASKED_MAX: Final = 32
-"""Perceptual hashes in one search: the readings of one picture."""
+"""Most perceptual hashes in one search: enough for the query transforms of one image."""
 LOOKS_SCANNED_MAX: Final = 2_000_000
-"""Where the search of a node of commit a9bab1c stops. This node searches all."""
+"""Unused and kept for compatibility. Release a9bab1c scanned at most this many perceptual hashes."""
 
 MATCHES_DEFAULT: Final = 10
 MATCHES_MAX: Final = 50
-"""Manifests that one answer to a soft binding names."""
+"""Most manifests listed in the response to a C2PA soft binding query."""
 SOFT_BINDING_CHARACTERS_MAX: Final = 4_096
-"""Of a soft binding's value in base64."""
+"""Longest base64 value accepted in a C2PA soft binding query."""
 FINGERPRINT_DISTANCE: Final = 32
-"""Differing bits of 256 up to which a picture's ISCC fingerprint is that of another copy. Among 4,498,500 pairs of 3,000
-different faces of one generator the nearest had 50."""
+"""Most differing bits, out of 256, for two ISCC fingerprints to count as copies of one image.
+
+Among the 4,498,500 pairs of 3,000 different faces from one generator, the nearest pair differed in 50.
+"""
 MANIFESTS_PER_STEP: Final = 1_024
-"""Images that are looked into for manifests at a time."""
+"""Most new image files scanned for C2PA manifests in one indexing step."""
 MANIFESTS_SECONDS: Final = 10.0
-"""How long a question waits for that, when many images are new."""
+"""Longest time that a request waits for new image files to be scanned for C2PA manifests."""
 
 UPLOADS_AT_ONCE: Final = 2
-"""Uploaded images that are decoded and examined at a time."""
+"""Most uploaded images that are decoded and examined at one time."""
 UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
-"""Of all uploaded images that are being examined or wait for it."""
+"""Limit on the total size of uploaded images that are being examined or waiting to be."""
 UPLOAD_WAIT_SECONDS: Final = 30.0
-"""How long an uploaded image waits for its turn."""
+"""Longest time that an uploaded image waits for a decoding slot before the request gets 503."""
 WATERMARK_TURN_SECONDS: Final = UPLOAD_WAIT_SECONDS
 """The earlier name of `UPLOAD_WAIT_SECONDS`."""
 
 BAN_SECONDS_MAX: Final = 10 * 365 * 86_400
-"""Longest ban: ten years."""
+"""Longest ban that the operator can impose: ten years."""
 
 PROPOSALS_MAX: Final = 500
 UPGRADE_REQUESTS_MAX: Final = 500
@@ -76,71 +78,71 @@ ENDORSED_BLOCKS_MAX: Final = 200
 BATCHES_BY_ROOT_MAX: Final = 100
 
 BLOCK_COUNTS_KEPT: Final = 4_096
-"""Blocks whose counts (statements, images, bytes) are remembered, so that a list need not decode their bodies."""
+"""Most blocks whose statement, image and byte counts are cached, so that listings need not decode bodies."""
 
 REQUESTS_MAX: Final = 256
-"""Requests under way at a time, event streams not counted; more are sent away with 503."""
+"""Most requests handled at one time, excluding event streams. Further requests get 503."""
 
 CONNECTIONS_MAX: Final = 1_024
-"""Open connections at a time, where nobody says how many files this process may open."""
+"""Default limit on open HTTP connections, used when it is not derived from the file descriptor limit."""
 
 STATEMENTS_PER_REQUEST_MAX: Final = 256
-"""Statements in one `application/x-facechain-statements` body."""
+"""Most statements in one `application/x-facechain-statements` request body."""
 
 REGISTRATIONS_MAX: Final = 4
-"""Batches that are made of received pictures at a time: reading them takes the processor."""
+"""Most `POST /v1/images` requests handled at one time, since decoding their images is CPU-intensive."""
 
 CONFIRMATIONS_AWAITED_MAX: Final = 100
 RECEIPT_WAIT_SECONDS: Final = 30.0
-"""How long a request for the receipt of a marked image waits for its confirmations."""
+"""Longest time that a request for a marked image's receipt waits for confirmations."""
 
 OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
-"""One uploaded image, unless `max_image_mib` is set."""
+"""Size limit of one uploaded image, unless `max_image_mib` is set."""
 
 OBJECTS_PER_REQUEST_MAX: Final = 16_384
-"""Images of one `POST /v1/objects`; its body has the same limit as every other."""
+"""Most images in one `POST /v1/objects` request. The usual limit on the body's size also applies."""
 
 OBJECT_QUOTA_BYTES: Final = UPLOADED_IMAGES_MIB << 20
-"""All uploaded images, unless `uploaded_images_mib` is set."""
+"""Limit on the total size of uploaded images, unless `uploaded_images_mib` is set."""
 
 OBJECT_FREE_DISK_BYTES: Final = 512 << 20
-"""What uploads leave of the disk for the chain. Fetched images leave more, so they give way first."""
+"""Disk space that uploads must leave free for the chain. Images fetched from peers must leave even more."""
 
 OBJECT_WARNING_SHARE: Final = 0.8
-"""Of the space for uploads, from which the operator is warned."""
+"""Fraction of the space for uploads at which the operator is warned that it is running out."""
 
 TRANSFER_THREADS: Final = 8
-"""Uploads and downloads that are worked on at a time, apart from all other work: a bucket may be slow."""
+"""Number of threads for storing and fetching image files. They are separate because a bucket may be slow."""
 
 BUCKET_WRITES_AT_ONCE: Final = 8
-"""Files of one request that are on their way to a bucket."""
+"""Most files from one request that are written to an S3 bucket in parallel."""
 
 READ_BODY_SECONDS: Final = 30.0
-"""For the whole body of a request to arrive."""
+"""Time allowed for the whole body of a request to arrive."""
 
 IDLE_SECONDS: Final = 20.0
-"""For a request line and its headers to arrive, on a new or a kept connection."""
+"""Time allowed for a request line and its headers to arrive, on a new or a keep-alive connection."""
 
 SHUTDOWN_SECONDS: Final = 3.0
-"""For requests under way to end when the node stops."""
+"""Time allowed for running requests to finish when the node stops."""
 
 EVENT_KEEPALIVE_SECONDS: Final = 15.0
-"""Between two comments on a silent event stream, so that proxies keep it open."""
+"""Interval between keep-alive comments on an idle event stream, so that proxies do not close it."""
 
 RETRY_AFTER_SECONDS: Final = 10
-"""For clients that were sent away because this node is busy."""
+"""Value of the Retry-After header that clients get when this node is busy."""
 
 FACES_PER_PAGE: Final = 60
-"""Faces on one page of a block or batch."""
+"""Number of images on one explorer page of a block or batch."""
 
 NEWEST_FACES: Final = 18
-"""Faces that the first page shows."""
+"""Number of recently registered images on the explorer's home page."""
 
 SEARCH_CHARACTERS_MAX: Final = 200
 IMAGE_PREVIEW_BYTES_MAX: Final = 512 << 10
-"""Was the largest uploaded image that the audit page showed back; it shows a small copy of every one."""
+"""Unused and kept for compatibility. Earlier releases showed no preview of an upload larger than this."""
 
 LOOK_MATCH_DISTANCE: Final = MATCH_DISTANCE
 LOOK_PAIRS_MEASURED: Final = MATCH_PAIRS_MEASURED
 LOOK_FALSE_MATCH_BOUND: Final = MATCH_FALSE_RATE_BOUND
-"""When an image is called an altered copy, and how often that is wrong; chosen in `media/pixels/perceptual.py`."""
+"""Upper bound on the rate of false perceptual hash matches; see `media/pixels/perceptual.py`."""

@@ -1,7 +1,8 @@
-"""Which of the images here carry a C2PA manifest, by its name and by the ISCC units of its soft binding.
+"""Indexes the stored images by the label and the ISCC fingerprints of their C2PA manifests.
 
-Owns a file of rows beside the images, at least one for each image that was ever looked into: a cache that may be deleted. Images come
-and go without a word, so the folders are looked at before each answer. Calls do file I/O; make them in an executor.
+The index is a file of fixed-size rows beside the images, with at least one row for each image scanned. It is
+a cache and may be deleted. Nothing notifies it of new images, so callers run `catch_up` before each query.
+All calls do file I/O and belong in an executor.
 """
 
 from __future__ import annotations
@@ -30,38 +31,38 @@ if TYPE_CHECKING:
 
 FILE_NAME: Final = "manifests-2"
 EARLIER_FILE_NAME: Final = "manifests"
-"""Commit a9bab1c kept rows with an Image-Code alone there."""
+"""Name of the obsolete index file of release a9bab1c, which is deleted when found."""
 PARTS: Final = ("", "fetched")
-"""Sub-folders in which images lie, in folders by the first two digits of their hashes."""
+"""Subfolders that contain images, each divided into folders by the first two hex digits of the file hash."""
 
 NAME_BYTES: Final = 16
 UNIT_AT: Final = HASH_BYTES + NAME_BYTES
 BODY_AT: Final = UNIT_AT + UNIT_HEAD_BYTES
 ROW_BYTES: Final = BODY_AT + BODY_BYTES
-"""Hash of the file, start of the hash of the manifest's name, an ISCC unit; zeros for what is not there."""
+"""Size of an index row: file hash, truncated hash of the manifest label, and one ISCC unit. Absent parts are 0."""
 UNITS_MAX: Final = 8
-"""Of one manifest. Each has a row."""
+"""Most ISCC units indexed for one manifest. Each unit takes one row."""
 
 SETTLED_NS: Final = 2 * 10**9
-"""A folder that changed less long ago may change again without another time stamp."""
+"""A folder modified more recently than this is rescanned, since it can change again without a new mtime."""
 
 
 class ManifestIndex:
-    """Finds stored images by their manifest's label or ISCC. Threads may share it."""
+    """Finds stored images by their C2PA manifest's label or ISCC fingerprint. It is thread-safe."""
 
     def __init__(self, root: Path, remote: BucketFiles | None = None) -> None:
-        """`root` is the folder of images; the rows are read when somebody asks."""
+        """`root` is the image folder, and `remote` the S3 bucket if there is one. The index is loaded on first use."""
         self._root = root
         self._remote = remote
         self._seen_remote: dict[int, int] = {}
-        """`BucketIndex.changes` when that part of the bucket was last looked through."""
+        """The `BucketIndex.changes` counter at the last scan of each part of the bucket, by first byte of the hash."""
         self._lock = threading.Lock()
         self._rows: NDArray[np.uint8] | None = None
         self._seen: dict[str, int] = {}
-        """When each folder that was looked through had changed last."""
+        """The modification time of each image folder at its last complete scan."""
 
     def catch_up(self) -> bool:
-        """Look into images that are new, up to a number; False when there are more."""
+        """Index a limited number of new images, and return whether the index is now up to date."""
         with self._lock:
             room = MANIFESTS_PER_STEP
             for folder, changed in self._changed():
@@ -88,7 +89,7 @@ class ManifestIndex:
         return True
 
     def forget(self, digests: Collection[bytes]) -> None:
-        """Remove the rows of images that were erased, from the file too."""
+        """Remove erased images from the index, both in memory and on disk."""
         path = self._root / FILE_NAME
         with self._lock:
             if not digests or (self._rows is None and not path.exists()):
@@ -100,14 +101,14 @@ class ManifestIndex:
                 self._rows = kept
 
     def named(self, name: str) -> list[bytes]:
-        """Return the hashes of the images whose newest manifest has this name."""
+        """Return the file hashes of the images whose newest manifest has this label."""
         rows = self._table()
         is_named = (rows[:, HASH_BYTES:UNIT_AT] == _bytes(_key(name))).all(axis=1)
         return list(dict.fromkeys(row[:HASH_BYTES].tobytes() for row in rows[is_named]))
 
     def alike(self, code: bytes, *, max_distance: int, header: bytes = IMAGE_CODE) -> list[tuple[int, bytes]]:
-        """Return (differing bits, hash of the image) for the units with this header near this body, nearest first."""
-        import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+        """Return (distance in bits, file hash) for ISCC units of type `header` that are near `code`, nearest first."""
+        import numpy as np  # noqa: PLC0415 - slow to import, and rarely needed
 
         rows = self._table()
         rows = rows[(rows[:, UNIT_AT:BODY_AT] == _bytes(header)).all(axis=1)]
@@ -116,7 +117,7 @@ class ManifestIndex:
         return sorted((int(apart[number]), rows[number, :HASH_BYTES].tobytes()) for number in near)
 
     def _table(self) -> NDArray[np.uint8]:
-        """Return all rows; an unfinished one at the end of the file does not count."""
+        """Return the index rows, loading them on first use and ignoring an incomplete last row."""
         if self._rows is None:
             with suppress(OSError):
                 (self._root / EARLIER_FILE_NAME).unlink()
@@ -126,13 +127,13 @@ class ManifestIndex:
         return self._rows
 
     def _add(self, rows: list[bytes]) -> None:
-        import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+        import numpy as np  # noqa: PLC0415 - slow to import, and rarely needed
 
         if not rows:
             return
         data = b"".join(rows)
         known = self._table()
-        with suppress(OSError):  # on a full disk the rows are read again after the next start
+        with suppress(OSError):  # if the disk is full, the images are rescanned after a restart
             descriptor = os.open(self._root / FILE_NAME, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o666)
             try:
                 os.pwrite(descriptor, data, known.size)
@@ -141,19 +142,19 @@ class ManifestIndex:
         self._rows = np.concatenate((known, _bytes(data).reshape(-1, ROW_BYTES)))
 
     def _changed(self) -> Iterator[tuple[str, int]]:
-        """Yield the folders that may hold images which were not looked into, and when they changed."""
+        """Yield each image folder that changed since its last scan, with its modification time."""
         for part in PARTS:
             for number in range(256):
-                folder = os.path.join(self._root, part, f"{number:02x}")  # noqa: PTH118 - 512 of them each time
+                folder = os.path.join(self._root, part, f"{number:02x}")  # noqa: PTH118 - faster for 512 folders
                 try:
-                    changed = os.stat(folder).st_mtime_ns  # noqa: PTH116 - same
+                    changed = os.stat(folder).st_mtime_ns  # noqa: PTH116 - faster than pathlib
                 except FileNotFoundError:
                     continue
                 if self._seen.get(folder) != changed:
                     yield folder, changed
 
     def _new_files(self, folder: str) -> list[bytes]:
-        names = [name for name in os.listdir(folder) if len(name) == 2 * HASH_BYTES]  # noqa: PTH208 - same
+        names = [name for name in os.listdir(folder) if len(name) == 2 * HASH_BYTES]  # noqa: PTH208 - faster
         return self._unknown(int(folder[-2:], 16), map(bytes.fromhex, names))
 
     def _unknown(self, first: int, digests: Iterable[bytes]) -> list[bytes]:
@@ -163,7 +164,7 @@ class ManifestIndex:
 
 
 def manifest_of(data: bytes) -> tuple[bytes, Manifest] | None:
-    """Return the manifest store in an image, and what its newest manifest says; None without a sound one."""
+    """Return an image's C2PA manifest store and its newest manifest, or None if it has no readable one."""
     store = find_store(data)
     try:
         return None if store is None else (store, read_manifest(store))
@@ -175,7 +176,7 @@ def _rows_of(digest: bytes, path: str) -> bytes:
     try:
         return _rows_in(digest, Path(path).read_bytes())
     except FileNotFoundError:
-        return b""  # it went meanwhile, and may come again
+        return b""  # deleted meanwhile; leave it unindexed in case it returns
 
 
 def _rows_in(digest: bytes, data: bytes) -> bytes:
@@ -193,6 +194,6 @@ def _key(name: str) -> bytes:
 
 
 def _bytes(data: bytes) -> Any:
-    import numpy as np  # noqa: PLC0415 - a node that nobody asks does without
+    import numpy as np  # noqa: PLC0415 - slow to import, and rarely needed
 
     return np.frombuffer(data, dtype=np.uint8)

@@ -1,4 +1,4 @@
-"""What the API needs to mark images. Whoever starts a node hands it an implementation (`node.registrar`)."""
+"""Defines the interface through which the API marks and registers images. `node.registrar` implements it."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sender:
-    """The key of a request's token, and how to submit its statements to this node."""
+    """The signing key attached to a request's token, and the URL and token for submitting to this node."""
 
     key: LedgerKey
     api: str
     token: str
-    """The node's own."""
+    """The node's own API token, not the one in the request."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarkChoices:
-    """The parameters of one request."""
+    """The options of one `POST /v1/marked-images` request."""
 
     model: Model
     publish: bool
@@ -33,37 +33,37 @@ class MarkChoices:
 
 
 class MarkedFile(Protocol):
-    """A marked image whose registration is on disk."""
+    """An image that has been marked as AI-generated, and whose registration is queued on disk."""
 
     @property
     def data(self) -> bytes:
-        """The file."""
+        """The bytes of the marked image file."""
 
     @property
     def media_type(self) -> str:
-        """The media type of the file."""
+        """The media type of the marked image file, such as `image/png`."""
 
     @property
     def pixel_hash(self) -> bytes:
-        """The hash of its pixels."""
+        """The SHA-256 of the marked image's size and pixels."""
 
     @property
     def file_hash(self) -> bytes:
-        """The SHA-256 of the file."""
+        """The SHA-256 of the marked image file."""
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """A sentence for each thing that could not be kept."""
+        """Warnings for the caller, one sentence for each part of the original that marking could not preserve."""
 
 
 class MarkingPort(Protocol):
-    """Marks images and registers them in the background. Failures are raised as ApiProblem."""
+    """Marks images and registers them in the background. Failures are raised as `ApiProblem`."""
 
     async def mark(self, content: bytes, choices: MarkChoices, sender: Sender) -> MarkedFile:
-        """Return the marked file once its registration is on disk."""
+        """Mark an image, and return the result once its registration is queued on disk."""
 
     async def receipt(self, file_hash: bytes, sender: Sender, *, wait: int) -> dict[str, Any]:
-        """Return a file's receipt as JSON, once it has `wait` confirmations or the time to wait is over."""
+        """Return a marked file's receipt as JSON, after waiting a limited time for `wait` confirmations."""
 
     async def close(self) -> None:
-        """Submit what is waiting and forget the keys. The API must still be listening."""
+        """Submit the queued registrations and discard the signing keys. The API must still be listening."""

@@ -1,7 +1,7 @@
-"""The images that the API stores and serves, by file hash.
+"""Stores and serves image files by their hash, and enforces the limits on uploads.
 
-Owns the limits for uploads. The files are no part of the chain: an image that is not here is `object-not-available`,
-which says nothing about whether it is registered. Calls do file and network I/O; make them in an executor.
+The API calls these files "objects". They are not part of the chain, so a missing file says nothing about
+whether the image is registered. Calls do file and network I/O and belong in an executor.
 """
 
 from __future__ import annotations
@@ -39,21 +39,21 @@ _log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UploadSpace:
-    """How much space uploaded images have and use."""
+    """The space that uploaded images use, and the space available to them."""
 
     used_bytes: int
     quota_bytes: int
     capacity_bytes: int
-    """The quota, or less if the disk would be full before it."""
+    """The space that uploads can actually use: the quota, or less if the disk would fill up first."""
 
     @property
     def is_limited_by_disk(self) -> bool:
-        """Whether the disk is full before the quota is."""
+        """Whether the disk would fill up before the upload quota is reached."""
         return self.capacity_bytes < self.quota_bytes
 
     @property
     def is_nearly_full(self) -> bool:
-        """Whether the operator should act. A quota of 0 is a decision, not a reason to warn."""
+        """Whether to warn the operator about space for uploads. A quota of 0 is deliberate and gives no warning."""
         return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
 
     def __str__(self) -> str:
@@ -65,7 +65,7 @@ class UploadSpace:
 
 
 class ObjectFolder:
-    """Images by SHA-256 of their bytes: those that were uploaded, and those that the node fetched from peers."""
+    """The node's image files by SHA-256: both those uploaded by clients and those fetched from peers."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class ObjectFolder:
         self._writing_bytes = 0
         self._is_warned = self._is_refusing = False
         self.promises = 0
-        """How often a submitter may have been told that images are here."""
+        """Counts the responses that may have confirmed an upload as stored. `remove` aborts if it has changed."""
 
     @classmethod
     def open(
@@ -99,7 +99,7 @@ class ObjectFolder:
         files: UploadedFiles | None = None,
         max_file_bytes: int = OBJECT_BYTES_MAX,
     ) -> ObjectFolder:
-        """Make the folder if it is missing, remove unfinished files, and count what is in it."""
+        """Create the image folder if necessary, delete partly written files, and count the stored images."""
         folder = cls(
             root,
             quota_bytes=quota_bytes,
@@ -114,21 +114,21 @@ class ObjectFolder:
 
     @property
     def size_bytes(self) -> int:
-        """Bytes of all images."""
+        """Total size of the uploaded and fetched images."""
         return self.files.size_bytes + (0 if self._fetched is None else self._fetched.size_bytes)
 
     @property
     def count(self) -> int:
-        """How many images there are."""
+        """Number of uploaded and fetched images."""
         return self.files.count + (0 if self._fetched is None else self._fetched.count)
 
     @property
     def fetched_count(self) -> int:
-        """How many of them came from peers."""
+        """Number of stored images that were fetched from peers."""
         return 0 if self._fetched is None else self._fetched.count
 
     def get(self, digest: bytes, *, size: int = -1) -> bytes | None:
-        """Return an image's bytes, or the first of them; None when it is not held, or hidden."""
+        """Return an image file, or its first `size` bytes. Return None if it is missing or hidden."""
         if digest in self._hidden:
             return None
         data = self.files.get(digest, size=size)
@@ -138,41 +138,41 @@ class ObjectFolder:
         return self.holds(digest) and digest not in self._hidden
 
     def holds(self, digest: bytes) -> bool:
-        """Tell whether a file is here and not hidden by the operator. A withdrawn upload is, though it is not served."""
+        """Return whether a file is stored and not hidden by the operator. Withdrawn uploads count, though unserved."""
         is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
         return is_here and not self._hidden.is_hidden_by_operator(digest)
 
     def uploaded(self, digests: Collection[bytes]) -> set[bytes]:
-        """Return which of these images were uploaded, so that they stay."""
+        """Return those of the given file hashes that were uploaded. Fetched copies may be evicted and do not count."""
         with self._lock:
             self.promises += 1
         return self.files.among(digests)
 
     def uploaded_before(self, time_s: float, *, first: int) -> list[bytes]:
-        """Return the uploads from before a Unix time whose hash begins with a byte."""
+        """Return the hashes of the files uploaded before a Unix time whose hash starts with the byte `first`."""
         return self.files.written_before(time_s, first=first)
 
     def remove(self, digests: Collection[bytes], *, promises: int) -> int:
-        """Delete uploads and return how many; none if there are more `promises` than when they were chosen."""
+        """Delete uploads and return their number, or delete nothing if `promises` is no longer the current count."""
         with self._lock:
             if promises != self.promises:
                 return 0
             return self.files.remove(digests)
 
     def can_show(self, digest: bytes) -> bool:
-        """Tell whether an image is held that is not encrypted."""
+        """Return whether an image is available and unencrypted, so that a web page can display it."""
         try:
             head = self.get(digest, size=len(MAGIC))
-        except StorageUnavailable:  # the page is still of use without the image
+        except StorageUnavailable:  # the page is still useful without the image
             return False
         return head is not None and not is_sealed(head)
 
     def put(self, digest: bytes, data: bytes) -> bool:
-        """Keep an image; False when it was here already.
+        """Verify and store an uploaded image. Return False if it was already stored.
 
         Raises:
             ApiProblem: 413 `oversized`, 422 `object-mismatch`, 507 `object-quota`.
-            ImageRejected: the bytes are no image that can be registered.
+            ImageRejected: the bytes are not an image that can be registered.
         """
         self.check_size(len(data))
         if sha256(data) != digest:
@@ -186,7 +186,7 @@ class ObjectFolder:
         return self.keep(digest, data)
 
     def keep(self, digest: bytes, data: bytes) -> bool:
-        """Keep an image, plain or encrypted, whose bytes are known to hash to `digest`; see :meth:`put`."""
+        """Store a plain or encrypted image whose hash the caller has already verified; see :meth:`put`."""
         is_new = self._keep(digest, data)
         self._warn()
         return is_new
@@ -210,16 +210,16 @@ class ObjectFolder:
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
-        """Keep images, given as hash and bytes, and return how many were new; the first failure ends it."""
+        """Store `(hash, bytes)` pairs and return how many were new. The first failure is raised."""
         if self.files.remote is None:
             kept = sum(self._keep(*file) for file in files)
-            self._warn()  # once for all, since it asks the disk
+            self._warn()  # only once, because it queries the disk
             return kept
         with ThreadPoolExecutor(BUCKET_WRITES_AT_ONCE, thread_name_prefix="bucket-write") as pool:
             return sum(pool.map(lambda file: self.keep(*file), dict(files).items()))
 
     def check_size(self, size: int) -> None:
-        """Refuse a file of so many bytes if it is too large; ApiProblem 413."""
+        """Raise `ApiProblem` 413 if a file of `size` bytes exceeds this node's limit for one image."""
         if size > self.max_file_bytes:
             raise ApiProblem(
                 413,
@@ -231,7 +231,7 @@ class ObjectFolder:
             )
 
     def space(self) -> UploadSpace:
-        """Return how much space uploads have and use. It reads no file and is safe to call on the event loop."""
+        """Return the used and available space for uploads. This reads no file and may run on the event loop."""
         used, capacity = self.files.size_bytes, self._quota_bytes
         if self.files.remote is None:
             with suppress(OSError):
@@ -251,7 +251,7 @@ class ObjectFolder:
             raise ApiProblem(507, code, message, expected=space.capacity_bytes, got=needed)
 
     def _warn(self) -> None:
-        """Log once when the space becomes nearly full."""
+        """Log one warning when the space for uploads becomes nearly full."""
         space = self.space()
         if space.is_nearly_full and not self._is_warned:
             _log.warning("space for uploads is running out: %s", space)
@@ -260,7 +260,7 @@ class ObjectFolder:
 
 
 def no_room(error: OSError, size: int) -> ApiProblem:
-    """Return the answer to images that the disk or the bucket does not take."""
+    """Return the HTTP error for a failure to write `size` bytes of images to the disk or the bucket."""
     if isinstance(error, StorageUnavailable):
         return storage_unavailable(error)
     return ApiProblem(
@@ -272,13 +272,13 @@ def no_room(error: OSError, size: int) -> ApiProblem:
 
 
 def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
-    """Return the answer to a request that needs the bucket during an outage."""
+    """Return the 503 error for a request that needs the S3 bucket while it is unreachable."""
     return ApiProblem(
         503, "storage-unavailable", str(error), headers={"Retry-After": str(RETRY_AFTER_SECONDS)}
     )
 
 
 def media_type(data: bytes) -> str:
-    """Return the media type of a held image."""
+    """Return the media type of a stored file, or `application/octet-stream` if it is not a known image format."""
     found = format_of(data)
     return "application/octet-stream" if found is None else found.media_type

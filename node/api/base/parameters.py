@@ -1,7 +1,4 @@
-"""Reading parameters and bodies of requests: strict, bounded, and with one clear error each.
-
-Owns no meaning: what comes out are numbers and bytes.
-"""
+"""Parses and validates the parameters and bodies of HTTP requests. Invalid input raises `ApiProblem`."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ UINT_MAX = 2**63 - 1
 
 
 def read_hash(text: str, what: str, size: int = HASH_BYTES) -> bytes:
-    """Read 64 hex digits, or two for each byte of another `size`; ApiProblem otherwise."""
+    """Parse the hex form of a hash of `size` bytes. Raises `ApiProblem` 400, naming the parameter `what`."""
     try:
         value = bytes.fromhex(text) if text.isalnum() else b""
     except ValueError:
@@ -31,12 +28,12 @@ def read_hash(text: str, what: str, size: int = HASH_BYTES) -> bytes:
 
 
 def path_hash(request: web.Request, name: str) -> bytes:
-    """Read a hash from the path."""
+    """Parse the URL path parameter `name` as a 32-byte hash in hex."""
     return read_hash(request.match_info[name], name)
 
 
 def read_uint(text: str, what: str, *, maximum: int = UINT_MAX) -> int:
-    """Read a decimal number from 0 to `maximum`; ApiProblem otherwise."""
+    """Parse a decimal integer from 0 to `maximum`. Raises `ApiProblem` 400, naming the parameter `what`."""
     if not (text.isascii() and text.isdigit() and len(text) <= len(str(maximum)) and int(text) <= maximum):
         raise bad_request(what, expected=f"a whole number from 0 to {maximum}", got=text[:80])
     return int(text)
@@ -45,7 +42,7 @@ def read_uint(text: str, what: str, *, maximum: int = UINT_MAX) -> int:
 def query_uint(
     request: web.Request, name: str, default: int, *, maximum: int = UINT_MAX, minimum: int = 0
 ) -> int:
-    """Read a number from the query string, `default` when it is not there."""
+    """Parse an integer query parameter, or return `default` if it is absent."""
     text = request.query.get(name)
     if text is None:
         return default
@@ -56,7 +53,7 @@ def query_uint(
 
 
 def query_flag(request: web.Request, name: str, *, default: bool) -> bool:
-    """Read `true` or `false` from the query string, `default` when it is not there."""
+    """Parse a query parameter as `true` or `false`, or return `default` if it is absent."""
     text = request.query.get(name)
     if text not in {None, "true", "false"}:
         raise bad_request(name, expected="true or false", got=str(text)[:80])
@@ -64,7 +61,7 @@ def query_flag(request: web.Request, name: str, *, default: bool) -> bool:
 
 
 def check_query_names(request: web.Request, known: Sequence[str]) -> None:
-    """ApiProblem 400 if the query string has another parameter than these, or one of them twice."""
+    """Raise `ApiProblem` 400 if a query parameter is not in `known` or is given twice."""
     for name in request.query:
         if name not in known:
             expected = ", ".join(known) or "no parameters"
@@ -80,7 +77,7 @@ def check_query_names(request: web.Request, known: Sequence[str]) -> None:
 
 
 def check_media_type(request: web.Request, *known: str) -> None:
-    """ApiProblem 415 unless the body is of one of these types."""
+    """Raise `ApiProblem` 415 unless the request's Content-Type is one of `known`."""
     if request.content_type not in known:
         expected = " or ".join(known)
         raise ApiProblem(
@@ -93,7 +90,7 @@ def check_media_type(request: web.Request, *known: str) -> None:
 
 
 async def read_body(request: web.Request, seconds: float) -> bytes:
-    """Read the whole body within its size and time limits; ApiProblem 408 or 413."""
+    """Read the whole request body. The request fails with 408 after `seconds`, or with 413 if it is too large."""
     try:
         async with asyncio.timeout(seconds):
             return await request.read()
@@ -104,7 +101,7 @@ async def read_body(request: web.Request, seconds: float) -> bytes:
 async def read_fields(
     request: web.Request, seconds: float, *, required: set[str], optional: set[str] | None = None
 ) -> dict[str, Any]:
-    """Read a JSON object with these fields and no others; ApiProblem otherwise."""
+    """Parse the body as a JSON object that has all `required` fields and no unknown ones, or raise `ApiProblem`."""
     check_media_type(request, "application/json")
     body = await read_body(request, seconds)
     try:
@@ -119,7 +116,7 @@ async def read_fields(
 
 
 def late_body(seconds: float) -> ApiProblem:
-    """Return the answer to a body that did not arrive in time."""
+    """Return the 408 error for a request body that did not arrive in time."""
     return ApiProblem(
         408,
         "request-timeout",
@@ -130,5 +127,5 @@ def late_body(seconds: float) -> ApiProblem:
 
 
 def wants_bytes(request: web.Request) -> bool:
-    """Tell whether the client asked for the encoded form rather than JSON."""
+    """Return whether the request's Accept header asks for the binary encoding rather than JSON."""
     return "application/octet-stream" in request.headers.get("Accept", "")

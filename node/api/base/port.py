@@ -1,7 +1,7 @@
-"""What the HTTP API needs of a node: the one interface between the server and the composition root.
+"""Defines the interface through which the HTTP API reaches the running node.
 
-Owns types only. Everything that can be read from the chain state or the mempool is read there; the port adds
-what only the running node knows (peers, progress, mining), submission, and events.
+The API reads the chain state and the mempool directly. `NodePort` adds what only the running node has: peers,
+sync progress, mining status, events and the submission of statements.
 """
 
 from __future__ import annotations
@@ -23,77 +23,78 @@ from .events import EventHub
 
 
 class Registrar(Protocol):
-    """Makes a batch of pictures and submits it to this very node."""
+    """A function that registers uploaded images as a batch and submits it to this same node."""
 
     async def __call__(self, content: bytes, *, key: LedgerKey, api: str, token: str) -> dict[str, Any]:
-        """Register an image, or those of a zip archive; return the receipt as JSON, with `resubmission`.
+        """Register an image, or the images in a zip archive, and return the receipt as JSON.
 
-        `api` and `token` lead to the node. Raises ApiProblem for the sender.
+        `api` and `token` are this node's URL and API token. The receipt includes the key `resubmission`.
+        Errors for the client are raised as `ApiProblem`.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerInfo:
-    """One connected peer."""
+    """The details of one connected peer that the API reports."""
 
     node_key: bytes
-    """The key that its handshake proved, 32 bytes."""
+    """The peer's 32-byte public key, authenticated in the handshake."""
     address: str
-    """HOST:PORT."""
+    """The peer's address, as HOST:PORT."""
     inbound: bool
     kind: str = "outbound"
-    """`inbound`, or why this node dialed (`protocol.peer_outbound.DialKind`)."""
+    """The kind of connection: `inbound`, or the `DialKind` of an outbound one."""
     height: int
-    """Height that the peer announced last."""
+    """The chain height that the peer last announced."""
     user_agent: str
     connected_seconds: float
     bytes_received: int = 0
     bytes_sent: int = 0
     ping_ms: float | None = None
     announces_with_leaves: bool = False
-    """It was asked to announce blocks at once and with their leaves."""
+    """Whether this node asked the peer to announce blocks in high-bandwidth mode, with their leaf hashes."""
     pruned_below: int = 0
-    """Height below which it says that it has no bodies."""
+    """Height below which the peer says that it has pruned block bodies."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeStatus:
-    """What only the running node knows of itself; the API adds chain and mempool."""
+    """The node's version, sync progress and mining status. The API adds the facts about chain and mempool."""
 
     version: str
     node_key: bytes
     uptime_seconds: float
     best_known_height: int
-    """Height of the best chain whose headers a peer showed and whose bodies can be had, at least this node's own."""
+    """Height of the best chain that can be downloaded from peers, or this node's own height if that is greater."""
     syncing: bool
     progress: float
-    """Share of that chain whose bodies need not be downloaded any more, 0 to 1."""
+    """Fraction of the best known chain's block bodies that need no further download, from 0 to 1."""
     blocks_per_second: float
     eta_seconds: float | None
-    """None when it is not syncing or cannot tell."""
+    """Estimated time until the node has caught up, or None if it is not syncing or the rate is unknown."""
     behind_by: int = 0
-    """Blocks of that chain above the tip."""
+    """Number of blocks by which the local tip is behind the best known chain."""
     bodies_missing: int = 0
     headers_checked: int = 0
-    """Height up to which a chain of little work was looked at before its headers are stored; 0 when none is."""
+    """Height reached by header presync, which checks a low-work chain before storing it, or 0 if none is running."""
     mining: bool
     sole_producer: bool = False
-    """It mines with the only key that may sign the next block."""
+    """Whether this node mines with the only key that may sign the next block."""
     hash_rate: float
-    """Hashes per second, 0 when not mining."""
+    """Mining speed in hashes per second, or 0 when not mining."""
     mining_failure: str | None = None
-    """Why the mining backend that the settings name does not work."""
+    """Why the configured mining backend does not work, or None if it does."""
     relay: RelayCounts = field(default_factory=RelayCounts)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoreTrouble:
-    """The store takes no changes at present."""
+    """Why, and since when, the node cannot write to its store."""
 
     reason: str
     since_ms: int
-    """Unix time."""
+    """Time at which the store began to fail, in Unix milliseconds."""
 
 
 class NodePort(Protocol):
@@ -101,27 +102,27 @@ class NodePort(Protocol):
 
     @property
     def chain(self) -> ChainState:
-        """The chain state; snapshots of its store are also read in executor threads."""
+        """The node's chain state. Snapshots of its store may also be read in executor threads."""
         ...
 
     @property
     def pool(self) -> Mempool:
-        """The statements that wait; only read here."""
+        """The mempool of unconfirmed statements. The API only reads it."""
         ...
 
     @property
     def events(self) -> EventHub:
-        """Where the node publishes and the API subscribes."""
+        """The hub on which the node publishes events and the API subscribes to them."""
         ...
 
     @property
     def reorgs(self) -> ReorgWatch:
-        """What went off the chain since the node started."""
+        """Statistics and alarms about chain reorganisations since the node started."""
         ...
 
     @property
     def equivocations(self) -> Equivocations:
-        """Keys that said two things in one place since the node started; only read here."""
+        """Evidence of keys that signed conflicting blocks or statements since the node started."""
         ...
 
     def now_ms(self) -> int:
@@ -129,15 +130,15 @@ class NodePort(Protocol):
         ...
 
     def status(self) -> NodeStatus:
-        """Return what the node knows of itself now."""
+        """Return the node's current version, sync progress and mining status."""
         ...
 
     def clock_trouble(self) -> ClockTrouble | None:
-        """Return what is wrong with this machine's clock; None while nothing is."""
+        """Return what is wrong with this machine's clock, or None if it seems correct."""
         ...
 
     def store_trouble(self) -> StoreTrouble | None:
-        """Return why the store takes no changes; None while it does."""
+        """Return why the node cannot write to its store, or None if it can."""
         ...
 
     def peers(self) -> Sequence[PeerInfo]:
@@ -146,31 +147,32 @@ class NodePort(Protocol):
 
     @property
     def peer_control(self) -> PeerAdmin:
-        """What the operator may do about peers."""
+        """The operator's interface for adding, removing and banning peers."""
         ...
 
     def holders(self, leaf: bytes) -> int:
-        """Return how many peers are known to hold a pooled statement (receipt level `relayed` when > 0)."""
+        """Return how many peers are known to have a mempool statement. Above 0, its receipt level is `relayed`."""
         ...
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:
-        """Take statements into the durable mempool and relay them; answers in the same order.
+        """Add statements to the durable mempool and relay them. Return one result for each, in order.
 
-        Those that are `queued` in the answer are on disk. Store errors are raised and acknowledge nothing.
+        A statement whose result is `queued` is on disk. If the store fails, the error is raised and nothing
+        is acknowledged.
         """
         ...
 
     async def fetch_image(self, file_hash: bytes) -> bytes | None:
-        """Return an image of a public batch, from here or else from a peer, and keep it; None when nobody has it.
+        """Return a public image from local storage, or fetch it from a peer and store it. None if no peer has it.
 
-        It may take as long as peers take to answer, half a minute at most for each that is silent.
+        Each unresponsive peer can delay the result by up to half a minute.
         """
         ...
 
     async def settled(self) -> None:
-        """Wait until no change of chain and mempool is half-way.
+        """Wait until no update of the chain and the mempool is in progress.
 
-        In the middle of a reorganisation a statement may be on neither: it left its block and is not back in
-        the mempool yet.
+        During a reorganisation a statement may be in neither: it has left its block but is not back in the
+        mempool yet.
         """
         ...

@@ -1,6 +1,6 @@
-"""What the API answers when it does not do what was asked: one JSON form for every error.
+"""Defines `ApiProblem`, the exception behind every error response of the API, and its JSON form (RFC 9457).
 
-Owns the exception and its rendering. Codes of the network's rules are passed on as they are.
+Codes of consensus rules are passed to the client unchanged.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ RULE_STATUS: Final[Mapping[str, int]] = MappingProxyType(
         "oversized": 413,
     }
 )
-"""HTTP status by rule; every other rule is 422."""
+"""HTTP status for the violation of each consensus rule. Rules that are not listed give 422."""
 
 
 PROBLEM_MEDIA_TYPE: Final = "application/problem+json"
-"""RFC 9457; the type of the problem is `about:blank`, and what is special to it is in the member `error`."""
+"""Media type of error responses (RFC 9457). The problem type is `about:blank`; details are in `error`."""
 
 STATEMENT_NOT_FOUND: Final = "statement-not-found"
 
 
 class ApiProblem(Exception):
-    """A request is answered with an error."""
+    """An error that the server returns to the client as a JSON response with an HTTP status."""
 
     def __init__(
         self,
@@ -56,10 +56,10 @@ class ApiProblem(Exception):
         self.got = got
         self.headers = dict(headers or {})
         self.more = dict(more or {})
-        """Further members of the error object."""
+        """Additional fields for the response's `error` object."""
 
     def error(self) -> dict[str, Any]:
-        """Return the error object: code, message, expected, got, and what else the code has."""
+        """Return the response's `error` object: `code`, `message`, `expected`, `got` and any additional fields."""
         return {
             "code": self.code,
             "message": self.message,
@@ -69,7 +69,7 @@ class ApiProblem(Exception):
         }
 
     def response(self) -> web.Response:
-        """Return the whole answer."""
+        """Return the error as an `application/problem+json` HTTP response."""
         problem = {
             "title": HTTPStatus(self.status).phrase,
             "status": self.status,
@@ -88,21 +88,21 @@ def _plain(value: object) -> object:
 
 
 def bad_request(what: str, *, expected: object, got: object) -> ApiProblem:
-    """Return a 400: a parameter or body that cannot be read."""
+    """Return the 400 error for an invalid parameter or request body, which `what` names."""
     return ApiProblem(
         400, "bad-request", f"{what}: expected {expected}, got {got}", expected=expected, got=got
     )
 
 
 def not_found(code: str, message: str, *, expected: object = None, got: object = None) -> ApiProblem:
-    """Return a 404 whose code says what is not there."""
+    """Return a 404 error whose `code` identifies the kind of resource that is missing."""
     return ApiProblem(404, code, message, expected=expected, got=got)
 
 
 def problem_of(error: ConsensusError | MempoolRefusal, *, following: int | None = None) -> ApiProblem:
-    """Translate a refusal of the rules, the codec or the mempool.
+    """Convert a consensus, decoding or mempool error into an `ApiProblem` with a suitable HTTP status.
 
-    `following`: the sequence that the author's next statement must carry, named when the sequence was wrong.
+    `following` is the author's next valid sequence number, which is reported if the sequence was wrong.
     """
     if isinstance(error, MempoolFull):
         seconds = str(error.retry_after_seconds)

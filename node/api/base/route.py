@@ -1,4 +1,4 @@
-"""The types of the table of routes."""
+"""Defines the types with which `routes` describes each route, for both the server and the OpenAPI document."""
 
 from __future__ import annotations
 
@@ -12,57 +12,57 @@ Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 class Access(StrEnum):
-    """Who may call a route."""
+    """The authentication that an API route requires."""
 
     OPEN = "open"
-    """Anybody, always."""
+    """The route never requires a token."""
     READ = "read"
-    """Anybody, unless the operator asked for the token on reads."""
+    """The route requires a token only if the operator has enabled tokens for reads."""
     WRITE = "write"
-    """Only with the token."""
+    """The route always requires an API token."""
     ADMIN = "admin"
-    """Only with the admin token, and from this machine or where the operator allows it."""
+    """The route requires the admin token, and a client on this machine or at an address that the operator allows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
-    """One parameter of a query string."""
+    """The description of one query parameter of a route, for the OpenAPI document."""
 
     name: str
     about: str
     minimum: int = 0
     maximum: int | None = None
-    """Given for numbers; a parameter without it is text."""
+    """Largest value of an integer parameter. If it is None, the parameter is a string."""
     pattern: str | None = None
-    """Of a text."""
+    """Regular expression that a string parameter must match."""
     required: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Route:
-    """One row of the table."""
+    """One API route: its handler, its access level, and its description for the OpenAPI document."""
 
     method: str
     path: str
-    """With `{name}` for what varies, as both aiohttp and OpenAPI have it."""
+    """The URL path, with `{name}` placeholders in the syntax that aiohttp and OpenAPI share."""
     handler: Handler
     summary: str
     access: Access = Access.READ
     query: tuple[Query, ...] = ()
     answers: tuple[str, ...] = ("application/json",)
-    """Media types of a good answer."""
+    """Media types of a successful response."""
     headers: Mapping[str, str] | None = None
-    """What the headers of a good answer mean, by name."""
+    """Descriptions of the headers of a successful response, by header name."""
     takes: tuple[str, ...] = ()
-    """Media types of the request's body."""
+    """Media types accepted for the request body."""
     fields: Mapping[str, Mapping[str, object]] | None = None
-    """Schemas of the members of a JSON body. Those with a default may be left out."""
+    """JSON schemas of the fields of the request body. Fields with a default are optional."""
     statuses: tuple[int, ...] = (200,)
-    """Good answers."""
+    """HTTP status codes of successful responses."""
     errors: tuple[int, ...] = ()
-    """Errors beyond those that every route has."""
+    """HTTP error codes that this route can return, in addition to those common to all routes."""
 
     @property
     def operation_id(self) -> str:
-        """The handler's name, which is unique."""
+        """The route's unique OpenAPI `operationId`, which is the name of its handler."""
         return str(self.handler.__name__)

@@ -14,21 +14,21 @@ FLAG: Final[Schema] = {"type": "boolean"}
 
 
 def record(*unsure: str, **members: Schema) -> Schema:
-    """Return the schema of an object; the `unsure` members are not always there."""
+    """Return the JSON schema of an object with these `members`. Those named in `unsure` are optional."""
     required = [name for name in members if name not in unsure]
     return {"type": "object", "properties": members, "required": required}
 
 
 def some(item: Schema) -> Schema:
-    """Return the schema of a list."""
+    """Return the JSON schema of an array of `item`."""
     return {"type": "array", "items": item}
 
 
 def maybe(schema: Schema) -> Schema:
-    """Return the schema of what may be null."""
+    """Return a JSON schema that allows either `schema` or null."""
     return {"anyOf": [schema, {"type": "null"}]}
 
 
 def named(name: str) -> Schema:
-    """Return a reference to one of `COMPONENTS`."""
+    """Return a `$ref` to one of the shared schemas in `answers.COMPONENTS`."""
     return {"$ref": f"#/components/schemas/{name}"}

@@ -1,6 +1,7 @@
-"""How much of the chain this node has, for answers about images that it does not find.
+"""Builds the response for an image that is not found on the chain.
 
-Owns what the node says of itself there. What it means for the answer is the judgement of `consensus.audit.search`.
+"Not found" means little from a node that is behind, isolated or pruned, so the response describes the state
+of this node. `consensus.audit.search` decides what can be concluded from it.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ THIS_NODE: Final = "this node"
 
 
 def search_of(node: NodePort) -> Search:
-    """Return where an image is looked for now; call on the event loop's thread."""
+    """Return the facts that qualify a "not found": this node's height, peers and clock. Call on the event loop."""
     chain, clock, status = node.chain, node.clock_trouble(), node.status()
     return Search(
         asked=THIS_NODE,
@@ -37,7 +38,7 @@ def search_of(node: NodePort) -> Search:
 
 
 def search_in(snapshot: Snapshot, search: Search | None) -> Search | None:
-    """Return the search as of the moment of a snapshot."""
+    """Return `search` with its height and time replaced by those of the snapshot's tip."""
     return (
         None
         if search is None
@@ -46,12 +47,12 @@ def search_in(snapshot: Snapshot, search: Search | None) -> Search | None:
 
 
 def judge_missing(snapshot: Snapshot, search: Search | None) -> Judgement:
-    """Judge an image that the chain does not have: not found, or nothing that this node can tell."""
+    """Return the result for an image that is not on the chain: not found, or inconclusive on this node."""
     return judge((), Subject(), Own(), search=search_in(snapshot, search))
 
 
 def not_registered(snapshot: Snapshot, digest: bytes, search: Search | None) -> ApiProblem:
-    """Return the answer about a hash that the chain does not have."""
+    """Return the 404 `not-registered` error for a hash that is not on the chain."""
     found = judge_missing(snapshot, search)
     return ApiProblem(
         404,

@@ -1,7 +1,7 @@
-"""One moment of the chain for one answer, read away from the event loop.
+"""Gives each API request a consistent snapshot of the chain, and reads it off the event loop.
 
-Owns the executor of the API's reads and the `Snapshot` that every view is computed from. Nothing here holds a
-read open across an `await`: a whole view is computed in one executor call.
+A whole response is computed from one `Snapshot` in one executor call, so no read transaction stays open
+across an `await`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockCounts:
-    """What a body holds, in numbers."""
+    """The numbers of statements, images and bytes in a block body."""
 
     statements: int
     images: int
@@ -40,13 +40,13 @@ class BlockCounts:
 
 
 class CountsCache:
-    """Counts by block hash. A block never changes, so what is here is true; the oldest entries go first."""
+    """Caches `BlockCounts` by block hash. Blocks never change, so entries stay valid; the oldest are evicted."""
 
     def __init__(self) -> None:
         self._counts: dict[bytes, BlockCounts] = {}
 
     def get(self, chain: ChainReader, block_hash: bytes) -> BlockCounts | None:
-        """Return a block's counts; None when its body is not here."""
+        """Return a block's statement, image and byte counts, or None if its body is not stored."""
         known = self._counts.get(block_hash)
         if known is not None:
             return known
@@ -66,12 +66,12 @@ class CountsCache:
 
 
 class TakesTime(Exception):
-    """A quick look does not answer this question."""
+    """A query on the fast read path needs slow work, and must be repeated in a reader thread."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Snapshot:
-    """The active chain and the state after its tip, as of one moment."""
+    """A consistent, read-only view of the active chain and the state at its tip, with shared caches."""
 
     chain: ChainReader
     state: StateView
@@ -83,10 +83,10 @@ class Snapshot:
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
     is_quick: bool = False
-    """Others wait for this answer: what takes more than a few rows is left for later."""
+    """Whether this snapshot serves the fast read path, where a query may read only a few rows."""
 
     def take_time(self) -> None:
-        """Go on only if nobody waits for it; raises TakesTime."""
+        """Declare that slow work follows. On the fast read path, this raises `TakesTime`."""
         if self.is_quick:
             raise TakesTime
 
@@ -97,18 +97,18 @@ class Snapshot:
 
     @property
     def quorum(self) -> int:
-        """How many administrators decide in the next block."""
+        """Number of administrators whose approval a decision in the next block needs."""
         return self.state.quorum() or self.genesis.params.quorum
 
     def confirmations(self, height: int) -> int:
-        """Blocks from `height` to the tip, both counted."""
+        """Return the confirmations of the block at `height`: the blocks from it to the tip, counting both."""
         return self.tip.height - height + 1
 
     def header_at(self, height: int) -> SealedHeader:
-        """Return the active header at a height that is on the chain.
+        """Return the active chain's header at a height that is not above the tip.
 
         Raises:
-            RowDamaged: it is not there.
+            RowDamaged: the header is missing from the store.
         """
         block_hash = self.chain.block_hash(height)
         sealed = None if block_hash is None else self.chain.sealed_header(block_hash)
@@ -118,7 +118,7 @@ class Snapshot:
 
 
 class SnapshotReader:
-    """Computes views in its own threads."""
+    """Runs the API's chain reads and other blocking work in thread pools."""
 
     def __init__(self, chain: ChainState) -> None:
         self._chain = chain
@@ -135,9 +135,9 @@ class SnapshotReader:
         self._sealed_tip: SealedHeader | None = None
 
     async def view(self, compute: Callable[[Snapshot], T]) -> T:
-        """Return what `compute` makes of the chain as it stands now.
+        """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
 
-        It decodes nothing but rows of the store, so what cannot be decoded is damage: RowDamaged.
+        `compute` must decode only stored data, because a `DecodeError` is reported as `RowDamaged`.
         """
         try:
             return await self.run(lambda: self._compute(compute))
@@ -145,21 +145,21 @@ class SnapshotReader:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
     async def look(self, compute: Callable[[Snapshot], T]) -> T | None:
-        """Return the same as `view`, sooner; None when `compute` needs more time (`Snapshot.take_time`)."""
+        """Like `view`, but on the fast, batched read path. Return None if `compute` calls `Snapshot.take_time`."""
         if self._chain.tree.tip is not self._tip:
             self._tip = self._chain.tree.tip
-            self._looks.expect_slow()  # the first look after a block may have to make a filter of the record index
+            self._looks.expect_slow()  # the first read after a block may have to build an index filter
         try:
             return cast("T | None", await self._looks.ask(compute))
         except DecodeError as error:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Run blocking work (files, decoding of images) in the same threads."""
+        """Run blocking work, such as reading files, in a reader thread."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def transfer(self, work: Callable[[], T]) -> T:
-        """Store or fetch image files in threads of their own, so that a slow bucket delays no view."""
+        """Store or fetch image files in a separate thread pool, so that a slow bucket does not delay chain reads."""
         return await asyncio.get_running_loop().run_in_executor(self._transfers, work)
 
     def _compute(self, compute: Callable[[Snapshot], T]) -> T:
@@ -167,7 +167,7 @@ class SnapshotReader:
             return compute(snapshot)
 
     def _look_all(self, group: Sequence[Callable[[Snapshot], object]]) -> list[object]:
-        """Return the answers to a group, each a value, None or what is to be raised."""
+        """Run a batch of fast queries on one snapshot. Each result is a value, an exception, or None if too slow."""
         with self._snapshot(is_quick=True) as snapshot:
             return [_look(compute, snapshot) for compute in group]
 
@@ -193,7 +193,7 @@ class SnapshotReader:
             )
 
     def close(self) -> None:
-        """Wait for reads under way and end the threads."""
+        """Wait for running reads to finish, and stop the threads."""
         self._quick.shutdown()
         self._transfers.shutdown(cancel_futures=True)
         self._executor.shutdown()
@@ -204,5 +204,5 @@ def _look(compute: Callable[[Snapshot], object], snapshot: Snapshot) -> object:
         return compute(snapshot)
     except TakesTime:
         return None
-    except Exception as error:  # noqa: BLE001 - raised where the question was asked
+    except Exception as error:  # noqa: BLE001 - re-raised in the request that asked
         return error

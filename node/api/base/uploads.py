@@ -1,7 +1,8 @@
-"""Decoding uploaded images off the event loop, a few at a time, so that memory stays bounded.
+"""Decodes uploaded images off the event loop, a few at a time, so that memory stays bounded.
 
-At most `UPLOADS_AT_ONCE` uploads have their pixels in memory, and at most one of them is a large image. The others wait
-in order of arrival as compressed bytes. The threads are not those that read the store, so other requests do not wait.
+At most `UPLOADS_AT_ONCE` uploads have their pixels in memory, and at most one of them is a large image. The
+others wait in order of arrival as compressed bytes. The decoding threads are separate from those that read
+the store, so other requests are not delayed.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ T = TypeVar("T")
 
 
 class Uploads:
-    """The turns and threads of one server. Everything raises ApiProblem 503 when the wait is too long."""
+    """Limits how many uploaded images are decoded at once. Waiting too long for a slot raises `ApiProblem` 503."""
 
     def __init__(
         self, *, held_bytes_max: int = UPLOAD_BYTES_HELD_MAX, wait_seconds: float = UPLOAD_WAIT_SECONDS
@@ -35,22 +36,22 @@ class Uploads:
 
     @asynccontextmanager
     async def turn(self, data: bytes) -> AsyncIterator[None]:
-        """Wait until the pixels of this file may be in memory. Drop them before the block ends, and do not nest turns."""
+        """Hold a decoding slot for this image file. Release its pixels before leaving the block, and do not nest."""
         async with self.alone_if_large(data), self._taking(self._turns):
             yield
 
     async def work(self, compute: Callable[[], T]) -> T:
-        """Run blocking work on an image in a decoding thread; call it during a turn."""
+        """Run blocking work on an image in a decoding thread. Call this only inside :meth:`turn`."""
         return await asyncio.get_running_loop().run_in_executor(self._executor, compute)
 
     async def run(self, data: bytes, compute: Callable[[bytes], T]) -> T:
-        """Take a turn for one step, whose result should be small."""
+        """Wait for a decoding slot, and return `compute(data)`. The result should not keep the pixels alive."""
         async with self.turn(data):
             return await self.work(lambda: compute(data))
 
     @asynccontextmanager
     async def alone_if_large(self, data: bytes) -> AsyncIterator[None]:
-        """Wait only for other large images: for callers that have threads and a limit of their own."""
+        """Allow only one large image at a time, without taking a slot. For callers that limit their own threads."""
         if self._held_bytes + len(data) > self._held_bytes_max:
             raise _busy(f"{self._held_bytes_max} bytes of images are waiting")
         self._held_bytes += len(data)
@@ -75,7 +76,7 @@ class Uploads:
             places.release()
 
     def close(self) -> None:
-        """End the threads."""
+        """Stop the decoding threads, cancelling queued work."""
         for executor in (self._executor, self._headers):
             executor.shutdown(wait=False, cancel_futures=True)
 

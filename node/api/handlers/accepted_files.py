@@ -1,4 +1,8 @@
-"""Which files and references a node accepts: those that the author of their oldest claim wants it to have."""
+"""Decides which uploaded image files and references this node accepts.
+
+The author of a file's oldest registration decides whether nodes may store it. A reference is a small copy of
+an unpublished image, used to confirm visual matches.
+"""
 
 from __future__ import annotations
 
@@ -22,11 +26,11 @@ from ..base.snapshot import Snapshot
 from .context import ApiContext, context_of
 
 Waiting = Sequence[tuple[Statement, Statement | None]]
-"""The batches in the mempool, each with its model's stage if that waits too."""
+"""The image batches in the mempool, each paired with its model statement if that is in the mempool too."""
 
 
 def waiting_batches(context: ApiContext) -> Waiting:
-    """Read the mempool. Call it before taking a snapshot: a statement leaves it only after its block is stored."""
+    """Return the mempool's image batches. Call this before taking a snapshot, so that none is missed in between."""
     pool = context.node.pool
     found = (pool.get(leaf) for leaf in pool.leaves())
     return [(item, pool.get_by_id(item.header.batch.model)) for item in found if item and item.header.batch]
@@ -34,7 +38,7 @@ def waiting_batches(context: ApiContext) -> Waiting:
 
 @dataclass(frozen=True)
 class Acceptance:
-    """The chain and the mempool as one request sees them."""
+    """Decides whether to accept uploaded files, from one request's view of the chain and the mempool."""
 
     snapshot: Snapshot
     waiting: Waiting
@@ -47,12 +51,12 @@ class Acceptance:
         ]
 
     def status(self, digest: bytes) -> FileStatus | None:
-        """Return how a file stands; None if no batch has it."""
+        """Return a file's publication state and its author, or None if no batch contains the file."""
         choices = [choice for files, choice in self._waiting_files if digest in files]
         return self.snapshot.files.status(self.snapshot.chain, digest, choices)
 
     def check(self, digest: bytes, *, is_encrypted: bool) -> None:
-        """Raise ApiProblem unless it is a plain file that is published, or an encrypted one of a private batch."""
+        """Raise `ApiProblem` unless the file is published and plain, or is in a private batch and encrypted."""
         status = self.status(digest)
         state = None if status is None else status.state
         if state in {FileState.ERASED, FileState.WITHDRAWN}:
@@ -65,13 +69,13 @@ class Acceptance:
             raise not_public(digest)
 
     def takes_reference(self, digest: bytes, author: bytes) -> bool:
-        """Tell whether a key may say what an image looks like: a false reference would confirm false matches."""
+        """Return whether `author` may upload this file's reference copy. A false one would confirm false matches."""
         status = self.status(digest)
         return status is not None and status.author == author and status.state is not FileState.ERASED
 
 
 def not_public(digest: bytes) -> ApiProblem:
-    """Return the answer to an image that nobody registered for all to see."""
+    """Return the 403 error for an uploaded file that belongs to no public batch."""
     return ApiProblem(
         403,
         "not-registered",
@@ -82,7 +86,7 @@ def not_public(digest: bytes) -> ApiProblem:
 
 
 async def post_references(request: web.Request) -> web.Response:
-    """Keep the references of the signer's own images, and answer how many those are."""
+    """Handle `POST /v1/references`: store small copies of the signer's own images, and return their number."""
     context = context_of(request)
     body = await read_body(request, context.config.read_body_seconds)
     references, waiting = context.references, waiting_batches(context)

@@ -1,6 +1,6 @@
-"""The soft bindings that can be asked for, and their values as a request has them: in base64.
+"""Parses the base64 values of C2PA soft binding queries: ISCC fingerprints and TrustMark watermarks.
 
-Owns what is refused. A value that is whole and that nothing here has is no fault.
+A malformed value is rejected with 400. A well-formed value that matches nothing is not an error.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from ..base.limits import SOFT_BINDING_CHARACTERS_MAX
 from ..base.problems import bad_request
 
 ALGORITHMS: Final = (FINGERPRINT, TRUSTMARK)
-"""By their names in C2PA's list."""
+"""The supported soft binding algorithms, by their names in the C2PA list."""
 
 _TRUSTMARK: Final = re.compile(r"[0-3]\*[01]{40,75}")
 
 
 def check_algorithm(name: object) -> None:
-    """Refuse what cannot be asked for."""
+    """Raise `ApiProblem` 400 unless `name` is a supported soft binding algorithm."""
     if name not in ALGORITHMS:
         raise bad_request("alg", expected=" or ".join(ALGORITHMS), got=str(name)[:80])
 
 
 def read_iscc(value: object) -> tuple[bytes, ...]:
-    """Return the units in a value of `FINGERPRINT` that can be searched for, with their headers."""
+    """Decode a base64 ISCC value, and return its distinct searchable units, including their headers."""
     units = read_units(_decode(value))
     if not units:
         raise bad_request("value", expected="ISCC units of 256 bits, in base64", got=str(value)[:80])
@@ -37,12 +37,12 @@ def read_iscc(value: object) -> tuple[bytes, ...]:
 
 
 def read_fingerprints(value: object) -> tuple[bytes, ...]:
-    """Return the bodies of the Image-Codes among them."""
+    """Decode a base64 ISCC value, and return the bodies of its Image-Code units."""
     return read_image_codes(b"".join(read_iscc(value)))
 
 
 def read_trustmark(value: object) -> bytes | None:
-    """Return the 8 bytes that a value of `TRUSTMARK` says; None when it is that of somebody else's picture."""
+    """Decode a base64 TrustMark value into facechain's 8-byte watermark code, or None if another tool made it."""
     text = _decode(value).decode("ascii", errors="replace")
     if _TRUSTMARK.fullmatch(text) is None:
         raise bad_request(
@@ -52,7 +52,7 @@ def read_trustmark(value: object) -> bytes | None:
 
 
 def _decode(value: object) -> bytes:
-    """Return what base64 says, plain or for URLs, in which a plus may have become a space; nothing if it is none."""
+    """Decode standard or URL-safe base64, in which `+` may have become a space. Return empty bytes if invalid."""
     if not isinstance(value, str) or len(value) > SOFT_BINDING_CHARACTERS_MAX:
         raise bad_request(
             "value",

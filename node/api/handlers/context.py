@@ -1,7 +1,4 @@
-"""What every handler of one server shares.
-
-Owns nothing but the names: the node, the reader of snapshots, the object folder, the metrics and the settings.
-"""
+"""Defines the settings of an API server and the context object that all its handlers share."""
 
 from __future__ import annotations
 
@@ -50,7 +47,7 @@ CONTENT_SECURITY_POLICY: Final = (
     "default-src 'none'; img-src 'self' data:; style-src 'self'; script-src 'self'; connect-src 'self'; "
     "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
-"""Pages load nothing from anywhere else and run no inline code."""
+"""Content-Security-Policy that forbids inline code and resources from other origins."""
 
 SECURITY_HEADERS: Final[Mapping[str, str]] = MappingProxyType(
     {
@@ -62,63 +59,63 @@ SECURITY_HEADERS: Final[Mapping[str, str]] = MappingProxyType(
         "Cache-Control": "no-store",
     }
 )
-"""Headers of every answer that does not set them itself."""
+"""Default security and caching headers, added to every response that does not set them itself."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApiConfig:
-    """Settings of the server."""
+    """The settings of the HTTP server for the API and the explorer."""
 
     host: str = "127.0.0.1"
     port: int = 0
-    """0 finds a free one."""
+    """TCP port to listen on, or 0 to choose a free one."""
     token: str
     read_token: bool = False
-    """Whether reads need the token, too (`/healthz` never does)."""
+    """Whether reads also require a token. `/healthz` never does."""
     detect_only: bool = False
     """Whether to serve only the page `/detect` and the routes that it needs."""
     tokens: Tokens = field(default_factory=Tokens)
-    """Beside `token` and the operator's: those with names."""
+    """The named API tokens, which are accepted in addition to `token` and the admin token."""
     origins: frozenset[str] = frozenset()
-    """Whose pages may read answers; `*` is everybody."""
+    """Origins whose web pages may read responses (CORS). `*` allows all."""
     admin: AdminAccess = field(default_factory=AdminAccess)
-    """Who may change whom the node talks to; nobody by default."""
+    """Access to the admin routes that add, remove and ban peers. By default, there is no admin token."""
     register: Registrar | None = None
-    """Makes batches of pictures that come without a statement; without it none are taken."""
+    """The function that registers images sent to `POST /v1/images`. If None, that route rejects all requests."""
     marking: MarkingPort | None = None
-    """Marks and registers single images; the server closes it before it stops listening."""
+    """The service behind `POST /v1/marked-images`. The server closes it before it stops listening."""
     trust_lists: TrustLists = NO_TRUST
-    """Whose signatures on the manifests of uploads are trusted."""
+    """The certificate authorities trusted to sign the C2PA manifests of uploaded images."""
     objects: Path | None = None
-    """Folder of images; without it the node holds none."""
+    """Folder for image files. If None, the node stores no images."""
     object_quota_bytes: int = OBJECT_QUOTA_BYTES
     object_bytes_max: int = OBJECT_BYTES_MAX
     images: ImageFolders | None = None
-    """What the node shares with its peers: images that it fetched are shown like uploaded ones."""
+    """The image folders shared with peers, so that fetched images are served like uploaded ones."""
     links: Path | None = None
-    """File in which links for proof files are kept; without it they are made again after each start."""
+    """File that caches the checkpoint chain for proof files. If None, the chain is rebuilt after each start."""
     idle_seconds: float = IDLE_SECONDS
     read_body_seconds: float = READ_BODY_SECONDS
     requests_max: int = REQUESTS_MAX
     connections_max: int = CONNECTIONS_MAX
-    """Open connections; beyond them a new one takes the place of one that asks nothing."""
+    """Most open HTTP connections. Beyond this, a new connection replaces an idle one."""
 
 
 @dataclass(slots=True)
 class Load:
-    """How much is under way."""
+    """Counts the work in progress on an API server, so that its limits can be enforced."""
 
     requests: int = 0
     statements: int = 0
-    """Of submissions that are not answered yet."""
+    """Number of statements in submissions that have not been answered yet."""
     registrations: int = 0
-    """Batches that are being made of pictures."""
+    """Number of `POST /v1/images` requests in progress."""
     asking: set[web.RequestHandler] = field(default_factory=set)
-    """Connections with a request that is not answered yet."""
+    """The connections that have a request in progress."""
 
     @contextmanager
     def taking(self, statements: int) -> Iterator[None]:
-        """Count the statements of a submission while it is worked on."""
+        """Count a submission's statements as in progress for the duration of the `with` block."""
         self.statements += statements
         try:
             yield
@@ -136,18 +133,18 @@ class ApiContext:
     objects: ObjectFolder | None
     metrics: Metrics
     manifests: ManifestIndex | None = None
-    """Of the images in `objects`."""
+    """Index of the C2PA manifests of the images in `objects`."""
     load: Load = field(default_factory=Load)
     searching: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """No longer used by the node: `uploads` gives the turns."""
+    """Unused and kept for compatibility. `uploads` now limits concurrent searches."""
     uploads: Uploads = field(default_factory=Uploads)
     keeping: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Held while many images are kept: two threads that do it take longer than one after the other."""
+    """Lock that serialises bulk uploads, because two threads storing at once are slower than one after another."""
     headers: HeaderProver = field(default_factory=HeaderProver)
     proofs: ProofFiles = field(default_factory=ProofFiles)
     absence: AbsenceProver = field(default_factory=AbsenceProver)
     streams: set[Subscription] = field(default_factory=set)
-    """Event streams that are open."""
+    """The subscriptions of the open server-sent event streams."""
 
     @property
     def references(self) -> References | None:
@@ -155,7 +152,7 @@ class ApiContext:
         return None if self.config.images is None else self.config.images.references
 
     def pooled(self, statement_id: bytes) -> Pooled:
-        """Return what the mempool knows of a statement id; call on the event loop's thread."""
+        """Return what the mempool knows about a statement id. Call this on the event loop's thread."""
         pool = self.node.pool
         statement = pool.get_by_id(statement_id)
         return Pooled(
@@ -165,9 +162,10 @@ class ApiContext:
         )
 
     async def statement_view(self, statement_id: bytes, compute: Callable[[Snapshot, Pooled], T]) -> T:
-        """Return what `compute` makes of a statement; what is not found is looked for again once settled.
+        """Compute a view of a statement from the chain and the mempool, retrying once if it is not found.
 
-        The mempool is read before the snapshot: a statement leaves it only after its block is in the store.
+        The retry waits for any reorganisation to finish. The mempool is read before the snapshot, because a
+        statement leaves it only after its block is stored.
         """
         try:
             pooled = self.pooled(statement_id)
@@ -180,12 +178,12 @@ class ApiContext:
         return await self.reader.view(lambda snapshot: compute(snapshot, pooled))
 
     def next_sequence(self, author: bytes, snapshot: Snapshot) -> int:
-        """Return the sequence that the author's next statement must carry to be taken in."""
+        """Return the sequence number that the author's next statement needs to enter the mempool."""
         tip = Tip(height=snapshot.height, hash=snapshot.tip.hash, state=snapshot.state)
         return self.node.pool.next_sequence(author, tip)
 
     def pooled_batches(self, *, public: bool = True) -> list[bytes]:
-        """Return the payloads of the image batches that wait, those that are public or those that are private."""
+        """Return the encoded payloads of the mempool's public image batches, or of its private ones."""
         pool = self.node.pool
         found = (pool.get(leaf) for leaf in pool.leaves())
         return [
@@ -196,7 +194,7 @@ class ApiContext:
 
 
 def pooled_batch_holds(payload: bytes, digest: bytes) -> bool:
-    """Tell whether an encoded batch payload has a record with this file hash."""
+    """Return whether an encoded batch payload has a record with this file hash."""
     if digest not in payload:  # a cheap search before the payload is decoded
         return False
     return any(record.file_hash == digest for record in ImageBatch.decode(payload).records)
@@ -206,5 +204,5 @@ CONTEXT: web.AppKey[ApiContext] = web.AppKey("context", ApiContext)
 
 
 def context_of(request: web.Request) -> ApiContext:
-    """Return the shared context of the server that answers `request`."""
+    """Return the shared context of the server that is handling `request`."""
     return request.app[CONTEXT]

@@ -1,7 +1,7 @@
-"""Server-sent events: the tip and the receipts, as they change.
+"""Streams the node's events, such as new tips and receipts, as server-sent events.
 
-Owns the text form (https://html.spec.whatwg.org/multipage/server-sent-events.html). A stream starts with the
-present tip, so a client that reconnects has missed nothing that it cannot read from the API.
+A stream starts with the current tip, so a client that reconnects can read whatever it missed from the API.
+The format is https://html.spec.whatwg.org/multipage/server-sent-events.html.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from .sharing import share
 
 
 def event_view(event: Event) -> tuple[str, dict[str, Any]]:
-    """Return the name and the data of an event."""
+    """Return an event's name and JSON data for the event stream."""
     if isinstance(event, TipChanged):
         return "tip", {
             "height": event.height,
@@ -50,13 +50,13 @@ def event_view(event: Event) -> tuple[str, dict[str, Any]]:
 
 
 def encode_event(event: Event) -> bytes:
-    """Return the bytes of one event."""
+    """Encode an event in the `text/event-stream` format."""
     name, data = event_view(event)
     return f"event: {name}\ndata: {json.dumps(data, separators=(',', ':'))}\n\n".encode()
 
 
 async def get_events(request: web.Request) -> web.StreamResponse:
-    """Stream events until the client goes or the node stops; `?statement=ID` keeps only that receipt's."""
+    """Handle `GET /v1/events`: stream events until either side closes. `?statement=ID` omits other receipts."""
     context = context_of(request)
     text = request.query.get("statement")
     wanted = None if text is None else read_hash(text, "statement")
@@ -100,7 +100,7 @@ async def _stream(
 
 
 async def _next_chunk(subscription: Subscription, wanted: bytes | None) -> bytes | None:
-    """Return the next event's bytes, a comment when nothing happens for a while, None at the end."""
+    """Return the next encoded event, a keep-alive comment after a quiet period, or None when the stream ends."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(EVENT_KEEPALIVE_SECONDS):
             while (event := await subscription.next()) is not None:

@@ -1,6 +1,7 @@
-"""The handler that registers pictures: whoever has no key of their own sends files and gets a receipt.
+"""Handles `POST /v1/images`, which registers uploaded images for clients that do not sign statements themselves.
 
-Owns who may and how many at a time. How a batch is made of files is the registrar's, whom the server is handed.
+The node signs with the key attached to the client's token. This module checks access and limits concurrency;
+the server's `Registrar` builds and submits the batch.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from .context import context_of
 
 ARCHIVE: Final = "application/zip"
 TAKEN: Final = (*MEDIA_TYPES, ARCHIVE)
-"""Media types of a request."""
+"""Media types that `POST /v1/images` accepts."""
 
 
 async def post_images(request: web.Request) -> web.Response:
-    """Register an image, or those of a zip archive, under the key that the token signs with."""
+    """Handle `POST /v1/images`: register an image or a zip archive of images under the token's signing key."""
     context = context_of(request)
     check_media_type(request, *TAKEN)
     sender, register = sender_of(request), context.config.register
@@ -46,7 +47,7 @@ async def post_images(request: web.Request) -> web.Response:
 
 
 def sender_of(request: web.Request) -> Sender:
-    """Return the key that a request's token signs with; ApiProblem 403 if it has none."""
+    """Return the signing key attached to a request's token. Raises `ApiProblem` 403 if it has none."""
     config = context_of(request).config
     key = config.tokens.signer(request.headers.get("Authorization", ""))
     if key is None:
@@ -64,7 +65,7 @@ def _no_signer() -> ApiProblem:
 
 
 def _own_address(request: web.Request) -> str:
-    """Return where this very request came in, which is an address of this node that it can reach itself."""
+    """Return the URL of the local socket that received a request, at which the node can reach its own API."""
     transport = request.transport
     if transport is None:
         raise ConnectionResetError("the client disconnected")

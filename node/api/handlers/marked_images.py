@@ -1,6 +1,7 @@
-"""The handlers that mark an image for a generator service, and tell how far its registration has come.
+"""Handles `/v1/marked-images`, which marks and registers an image for a generator service and reports its receipt.
 
-Owns who may ask, the parameters and the headers of the answer. Marking and registering are the `MarkingPort`'s.
+This module checks access, parses the options and builds the response. The server's `MarkingPort` does the
+marking and registering.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from .image_handlers import sender_of
 PATH: Final = "/v1/marked-images"
 TAKEN: Final = (*MEDIA_TYPES, "application/octet-stream")
 NOTES_CHARACTERS_MAX: Final = 500
-"""Proxies limit the headers of an answer, nginx to 4 KiB."""
+"""Longest text in the `Facechain-Notes` header. Proxies limit response headers; nginx allows 4 KiB."""
 
 _FLAG: Final = "^(true|false)$"
 PARAMETERS: Final = (
@@ -49,7 +50,7 @@ HEADERS: Final = {
 
 
 async def post_marked_images(request: web.Request) -> web.Response:
-    """Answer with the marked file once its registration is on this node's disk."""
+    """Handle `POST /v1/marked-images`: return the marked file once its registration is queued on disk."""
     context, sender = context_of(request), sender_of(request)
     marking, choices = _marking(context), _choices(request)
     check_media_type(request, *TAKEN)
@@ -70,7 +71,7 @@ async def post_marked_images(request: web.Request) -> web.Response:
 
 
 async def get_marked_image(request: web.Request) -> web.Response:
-    """Answer with the receipt of a file that the token's key has marked."""
+    """Handle `GET /v1/marked-images/{hash}`: return the receipt of a file marked with the token's key."""
     sender, file_hash = sender_of(request), path_hash(request, "hash")
     wait = query_uint(request, "wait", 0, maximum=CONFIRMATIONS_AWAITED_MAX)
     return web.json_response(await _marking(context_of(request)).receipt(file_hash, sender, wait=wait))
@@ -121,7 +122,7 @@ def _model(request: web.Request) -> Model:
 
 
 async def _check_may_register(context: ApiContext, sender: Sender) -> None:
-    """Refuse a key without a role now: the chain would refuse it only after the customer has the file."""
+    """Reject a key that may not register images, before the customer gets a file that the chain would refuse."""
     public = sender.key.public
     roles = await context.reader.view(lambda snapshot: snapshot.state.roles_at(public, snapshot.height + 1))
     if not any(role in roles for role in PERMISSIONS[Kind.IMAGE_BATCH]):

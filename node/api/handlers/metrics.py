@@ -1,6 +1,6 @@
-"""Prometheus metrics of a node: read from the node when they are scraped, plus what the API itself counts.
+"""Exports the node's Prometheus metrics: values read from the node at each scrape, and HTTP request counters.
 
-Owns the registry of one server, so that several nodes in one process do not share counters.
+Each server has its own registry, so that several nodes in one process do not share counters.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ GAUGES = (
     ("hash_rate", "Hashes per second"),
     ("uptime_seconds", "Seconds since the node started"),
 )
-"""Numbers of the status that are passed on under their own names."""
+"""Fields of the node status that are exported as gauges of the same name, with their help texts."""
 UPLOAD_GAUGES = (
     ("bytes", "Bytes of uploaded images"),
     ("capacity_bytes", "Bytes that uploaded images may take: the quota, or less if the disk is smaller"),
@@ -43,18 +43,17 @@ SYNC_GAUGES = (
     ("bodies_missing", "Block bodies of that chain that are still missing"),
     ("headers_checked", "Height up to which the headers of a low-work chain have been checked"),
 )
-"""Numbers of the status's `sync` part that are passed on."""
+"""Fields of the status's `sync` object that are exported as gauges, with their help texts."""
 
 
 class _NodeCollector:
-    """Reads the node at every scrape."""
+    """A Prometheus collector that reads the node's current status at every scrape."""
 
     def __init__(self, node: NodePort, objects: ObjectFolder | None) -> None:
         self._node = node
         self._objects = objects
 
     def collect(self) -> Iterator[Metric]:
-        """Yield one family per number."""
         status = live_status(self._node)
         for name, about in GAUGES:
             yield GaugeMetricFamily(f"{PREFIX}_{name}", about, value=float(status[name]))
@@ -122,7 +121,7 @@ def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
 
 
 def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
-    """Yield what went off the chain, and what was not followed, since the node started."""
+    """Yield the metrics about reorganisations and refused forks since the node started."""
     for name, about, number in (
         ("reorganisations", "Reorganisations of the active chain", "reorganisations"),
         ("reorganisation_blocks", "Blocks that left the active chain", "blocks"),
@@ -142,7 +141,7 @@ def _reorganisations(counts: JsonObject) -> Iterator[Metric]:
 
 
 class Metrics:
-    """The registry of one API server."""
+    """The Prometheus registry of one API server, with its HTTP request counters."""
 
     def __init__(self, node: NodePort, objects: ObjectFolder | None) -> None:
         self.registry = CollectorRegistry()
@@ -157,10 +156,10 @@ class Metrics:
             registry=self.registry,
         )
         self._routes: dict[tuple[str, int], tuple[Counter, Histogram]] = {}
-        """What to count in, by route and status: finding it takes longer than counting."""
+        """The labelled counter and histogram for each route and status, cached because `labels()` is slow."""
 
     def count(self, route: str, status: int, seconds: float) -> None:
-        """Count one answered request; `route` is a template, never a path with values."""
+        """Record one finished request. `route` must be the path template, never a path with actual values."""
         counted = self._routes.get((route, status))
         if counted is None:
             counted = self._requests.labels(route, str(status)), self._seconds.labels(route)
@@ -169,5 +168,5 @@ class Metrics:
         counted[1].observe(seconds)
 
     def render(self) -> bytes:
-        """Return the text exposition; call on the event loop's thread."""
+        """Return all metrics in the Prometheus text format. Call this on the event loop's thread."""
         return generate_latest(self.registry)

@@ -1,4 +1,7 @@
-"""Which image on this node's chain a copy was made from: nominated by perceptual hash, then compared."""
+"""Finds the registered image of which an upload is an edited copy.
+
+Candidates are selected by perceptual hash, and then confirmed by comparing pixels.
+"""
 
 from __future__ import annotations
 
@@ -23,22 +26,22 @@ class Candidate:
     place: RecordPlace
     distance: int
     change: str
-    """The query transform that matched; empty when the image matched as it is."""
+    """The query transform that matched, or an empty string if the image matched unchanged."""
     threshold: int
     pixel_hash: bytes
     file_hash: bytes
     comparison: Comparison | None = None
-    """None when this node does not hold the image."""
+    """The result of comparing pixels with the query, or None if this node has no copy of the image."""
 
     @property
     def height(self) -> int:
-        """Of the block that registers it."""
+        """Height of the block that registers the candidate image."""
         return self.place.height
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NearDuplicates:
-    """The result of a search of the whole chain."""
+    """The best visual match on the chain, if any, and the number of images searched."""
 
     best: Candidate | None = None
     scanned: int = 0
@@ -47,7 +50,7 @@ class NearDuplicates:
 async def search_near_duplicates(
     context: ApiContext, pixels: Pixels, readings: Sequence[Reading]
 ) -> NearDuplicates:
-    """Nominate candidates by the hashes of an image's query transforms, and compare them with its pixels."""
+    """Find candidates by the perceptual hashes of an image's query transforms, and compare their pixels with it."""
     if not readings:
         return NearDuplicates()
     nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
@@ -64,7 +67,7 @@ async def search_near_duplicates(
 async def compare_registered(
     context: ApiContext, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare an image with a registered one, or else with its reference; None when the node can use neither."""
+    """Compare pixels with a registered image's file, or else its reference copy. None if neither is usable."""
 
     def work() -> Comparison | None:
         data = None if context.objects is None else context.objects.get(file_hash)
@@ -77,7 +80,7 @@ async def compare_registered(
 
 
 def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:
-    """Return the nearest images, without those of pruned batches, and how many were searched."""
+    """Return the candidates with the nearest perceptual hashes, except pruned ones, and the number searched."""
     wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
     found, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
     candidates = []

@@ -1,7 +1,7 @@
-"""Many images in one request: which of them are missing here, and keeping those that are sent.
+"""Handles bulk uploads of image files: reporting which are missing, and storing many in one request.
 
-Owns the form of these requests. An image is named by the hash of its bytes and nothing else, so an upload that broke off
-goes on where it stopped: with what is still missing.
+Files are identified only by their hash, so a client resumes an interrupted upload by asking which are still
+missing.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ OCTETS: Final = "application/octet-stream"
 
 
 def held_objects(request: web.Request) -> ObjectFolder:
-    """Return the folder of images; ApiProblem when this node keeps none."""
+    """Return the node's image store. Raises `ApiProblem` 404 if this node stores no images."""
     objects = context_of(request).objects
     if objects is None:
         raise ApiProblem(
@@ -36,7 +36,7 @@ def held_objects(request: web.Request) -> ObjectFolder:
 
 
 async def post_missing_objects(request: web.Request) -> web.Response:
-    """Answer with those of the given file hashes, 32 bytes each, whose images were not uploaded here."""
+    """Handle `POST /v1/objects/missing`: return those of the given 32-byte file hashes not yet uploaded."""
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data or len(data) % HASH_BYTES:
@@ -48,7 +48,7 @@ async def post_missing_objects(request: web.Request) -> web.Response:
 
 
 async def post_objects(request: web.Request) -> web.Response:
-    """Keep images of batches that are registered or wait here; the first that is refused ends it."""
+    """Handle `POST /v1/objects`: store images of registered or pending batches, up to the first rejected one."""
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data:
@@ -73,7 +73,7 @@ async def post_objects(request: web.Request) -> web.Response:
 def _accept(
     acceptance: Acceptance, files: Sequence[bytes]
 ) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
-    """Return hash and bytes of the files before the first that is refused, and that refusal."""
+    """Return `(hash, bytes)` for each file before the first rejected one, and the error for that one, if any."""
     accepted: list[tuple[bytes, bytes]] = []
     for data in files:
         digest = sha256(data)

@@ -1,6 +1,6 @@
-"""Handlers of what the operator does about peers: name and forget them, ban and pardon them.
+"""Handles the routes that list, add, remove, ban and unban peers.
 
-Changes need the token, as every write does, and are on disk before they are answered.
+Changes require the admin token and are saved before the response is sent.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ DEFAULT_REASON: Final = "banned by the operator"
 
 
 async def get_peers(request: web.Request) -> web.Response:
-    """Answer with the connected peers, those that the operator named, and how many addresses are known."""
+    """Handle `GET /v1/peers`: list connected and manually added peers, and count the known addresses."""
     node = context_of(request).node
     known, worked = node.peer_control.address_counts
     return web.json_response(
@@ -38,7 +38,7 @@ async def get_peers(request: web.Request) -> web.Response:
 
 
 async def post_peer(request: web.Request) -> web.Response:
-    """Name a peer to stay connected to."""
+    """Handle `POST /v1/peers`: add a peer that the node stays connected to."""
     context = context_of(request)
     fields = await read_fields(request, context.config.read_body_seconds, required={"peer"})
     endpoint = _endpoint(fields["peer"])
@@ -50,7 +50,7 @@ async def post_peer(request: web.Request) -> web.Response:
 
 
 async def delete_peer(request: web.Request) -> web.Response:
-    """Forget a named peer, and end the connection to an address."""
+    """Handle `DELETE /v1/peers`: remove a manually added peer, and disconnect from its address."""
     endpoint = _endpoint(request.query.get("peer", ""))
     if not await context_of(request).node.peer_control.remove(endpoint.host, endpoint.port):
         raise ApiProblem(
@@ -63,13 +63,13 @@ async def delete_peer(request: web.Request) -> web.Response:
 
 
 async def get_bans(request: web.Request) -> web.Response:
-    """Answer with the bans in force, those that end first at the top."""
+    """Handle `GET /v1/bans`: list the bans in force, ordered by expiry."""
     bans = sorted(context_of(request).node.peer_control.bans().items(), key=lambda item: item[1].until_ms)
     return web.json_response({"bans": [_ban_view(pattern, ban) for pattern, ban in bans]})
 
 
 async def post_ban(request: web.Request) -> web.Response:
-    """Keep a node key, an address or a network out."""
+    """Handle `POST /v1/bans`: ban a node key, an address or a network."""
     context = context_of(request)
     fields = await read_fields(
         request, context.config.read_body_seconds, required={"peer"}, optional={"reason", "seconds"}
@@ -90,7 +90,7 @@ async def post_ban(request: web.Request) -> web.Response:
 
 
 async def delete_ban(request: web.Request) -> web.Response:
-    """End a ban."""
+    """Handle `DELETE /v1/bans`: lift a ban."""
     pattern = _pattern(request.query.get("peer", ""))
     if not await context_of(request).node.peer_control.unban(pattern):
         raise ApiProblem(

@@ -1,7 +1,4 @@
-"""Prometheus families about peers and about keys that said two things in one place.
-
-Owns names and labels; the numbers are read at every scrape, on the event loop's thread.
-"""
+"""Builds the Prometheus metrics about peers and equivocations. They are read at each scrape, on the event loop."""
 
 from __future__ import annotations
 
@@ -20,7 +17,7 @@ PREFIX: Final = "facechain"
 
 
 def peer_families(peers: PeerAdmin) -> Iterator[Metric]:
-    """Yield the address book by table, connections by kind, and what became of peers since the start."""
+    """Yield the metrics for the address book, connections, bans, offences, evictions and feelers."""
     known, worked = peers.address_counts
     addresses = GaugeMetricFamily(f"{PREFIX}_addresses", "Addresses in the address book", labels=("table",))
     addresses.add_metric(("new",), float(known - worked))
@@ -64,7 +61,7 @@ def _counters(peers: PeerAdmin) -> Iterator[Metric]:
 
 
 def equivocation_families(counts: JsonObject) -> Iterator[Metric]:
-    """Yield in how many places keys said two things since the node started, and how many keys did."""
+    """Yield the metrics that count equivocations since the node started, and the keys that caused them."""
     family = CounterMetricFamily(
         f"{PREFIX}_equivocations",
         "Equivocations: positions for which a key signed two blocks or statements",

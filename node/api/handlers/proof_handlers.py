@@ -1,4 +1,4 @@
-"""Handlers of the JSON API that answer with proofs for light clients: binary, checked by whoever asks."""
+"""Handles the routes that return binary proofs, which light clients and auditors verify themselves."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ from .context import context_of
 
 HEADERS_PROVEN: Final = 500
 HEADERS_PROVEN_MAX: Final = 5_000
-"""Headers of one answer, about 2 MiB; the way back from the tip costs more than they do."""
+"""Most proven headers in one response, about 2 MiB."""
 
 HASHES_PROVEN_MAX: Final = 64
-"""Images whose evidence one request may ask for."""
+"""Most image hashes in one `POST /v1/evidence` request."""
 
 CLAIMS_PROVEN_MAX: Final = 16
-"""Claims of one image that such an answer proves, the oldest first: as many as an audit judges."""
+"""Most registrations proven per image in a bulk response, oldest first. An audit examines no more than this."""
 
 PROOF_BYTES_MAX: Final = 8 << 20
-"""An answer that has so much proves no more images."""
+"""Size after which a bulk evidence response includes no proofs for further images."""
 
 OCTETS: Final = "application/octet-stream"
 
 
 async def get_role_proof(request: web.Request) -> web.Response:
-    """Answer with the proof of what the tip's state knows of a key in a role."""
+    """Handle `GET /v1/proofs/roles/{role}/{key}`: prove from the tip's state when a key has held a role."""
     name, key = request.match_info["role"], path_hash(request, "key")
     role = next((role for role in Role if role.label == name), None)
     if role is None:
@@ -51,7 +51,7 @@ async def get_role_proof(request: web.Request) -> web.Response:
 
 
 async def get_header_proofs(request: web.Request) -> web.Response:
-    """Answer with proven headers from a height on, lowest first; nothing above the tip."""
+    """Handle `GET /v1/proofs/headers`: return headers with proof of their signers' role, in ascending order."""
     first = query_uint(request, "first", 1, minimum=1)
     limit = query_uint(request, "limit", HEADERS_PROVEN, maximum=HEADERS_PROVEN_MAX, minimum=1)
 
@@ -68,7 +68,7 @@ async def get_header_proofs(request: web.Request) -> web.Response:
 
 
 async def post_evidence(request: web.Request) -> web.Response:
-    """Answer with the proofs of all claims of each hash in the body, so that an audit of many images asks rarely."""
+    """Handle `POST /v1/evidence`: return the proofs for many image hashes at once, for bulk audits."""
     context = context_of(request)
     check_media_type(request, OCTETS)
     body = await read_body(request, context.config.read_body_seconds)
@@ -82,7 +82,7 @@ async def post_evidence(request: web.Request) -> web.Response:
 
 
 def _prove_all(snapshot: Snapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
-    """Return the proof files of each hash, the oldest first; None where it has to be asked about alone."""
+    """Return each hash's proof files, oldest first, or None for a hash that the client must request separately."""
     found: list[list[bytes] | None] = []
     room = PROOF_BYTES_MAX
     for digest in digests:

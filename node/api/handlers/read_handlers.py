@@ -1,4 +1,7 @@
-"""Handlers of the JSON API that only read: parameters in, a view out."""
+"""Handles the read-only routes for status, blocks, statements, images and proofs.
+
+Each handler parses its parameters and returns a view from `views`, computed on a snapshot of the chain.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ def _octets(data: bytes) -> web.Response:
 
 
 async def get_status(request: web.Request) -> web.Response:
-    """Answer with the node's status."""
+    """Handle `GET /v1/status`: report the node's chain, sync progress, mempool, mining and storage."""
     context = context_of(request)
     stored = await context.reader.view(stored_status)
     return web.json_response(
@@ -70,18 +73,18 @@ async def get_status(request: web.Request) -> web.Response:
 
 
 async def get_params(request: web.Request) -> web.Response:
-    """Answer with the consensus parameters."""
+    """Handle `GET /v1/params`: return the consensus parameters."""
     return web.json_response(params_to_json(context_of(request).node.chain.params))
 
 
 async def get_genesis(request: web.Request) -> web.Response:
-    """Answer with the genesis: encoded when asked for octets, else as JSON."""
+    """Handle `GET /v1/genesis`: return the genesis as JSON, or in binary if the Accept header asks for it."""
     genesis = context_of(request).node.chain.genesis
     return _octets(genesis.encode()) if wants_bytes(request) else web.json_response(genesis_view(genesis))
 
 
 async def get_account(request: web.Request) -> web.Response:
-    """Answer with a key's roles and sequences."""
+    """Handle `GET /v1/accounts/{key}`: return a key's roles and next sequence number."""
     key = path_hash(request, "key")
     context = context_of(request)
     return web.json_response(
@@ -92,7 +95,7 @@ async def get_account(request: web.Request) -> web.Response:
 
 
 async def get_roles(request: web.Request) -> web.Response:
-    """Answer with all role entries."""
+    """Handle `GET /v1/roles`: list the current and former holders of each role."""
     text = request.query.get("height")
     height = None if text is None else read_uint(text, "height")
     return web.json_response(
@@ -101,17 +104,17 @@ async def get_roles(request: web.Request) -> web.Response:
 
 
 async def get_proposals(request: web.Request) -> web.Response:
-    """Answer with the role proposals."""
+    """Handle `GET /v1/proposals`: list the role proposals and their approvals."""
     return web.json_response(await context_of(request).reader.view(proposals_view))
 
 
 async def get_checkpoint(request: web.Request) -> web.Response:
-    """Answer with the highest checkpoint; `null` when there is none."""
+    """Handle `GET /v1/checkpoint`: return the highest checkpoint, or `null` if there is none."""
     return web.json_response(await context_of(request).reader.view(stored_status))
 
 
 async def get_checkpoints(request: web.Request) -> web.Response:
-    """Answer with the blocks that administrators vouched for, complete or not."""
+    """Handle `GET /v1/checkpoints`: list the blocks that administrators have signed, with or without a quorum."""
     text = request.query.get("first")
     first = None if text is None else read_uint(text, "first")
     names = request.query.get("at", "").split(",")
@@ -124,19 +127,19 @@ async def get_checkpoints(request: web.Request) -> web.Response:
 
 
 async def get_upgrade(request: web.Request) -> web.Response:
-    """Answer with the protocol versions in force, known, scheduled and asked for."""
+    """Handle `GET /v1/upgrade`: list the active, supported, scheduled and requested protocol versions."""
     context = context_of(request)
     versions = context.node.chain.versions
     return web.json_response(await context.reader.view(lambda snapshot: upgrades_view(snapshot, versions)))
 
 
 async def get_equivocations(request: web.Request) -> web.Response:
-    """Answer with the keys that said two things in one place, those that did it last first."""
+    """Handle `GET /v1/equivocations`: list the keys that signed conflicting items, most recent first."""
     return web.json_response(equivocations_view(context_of(request).node.equivocations))
 
 
 async def get_blocks(request: web.Request) -> web.Response:
-    """Answer with a page of block summaries, newest first."""
+    """Handle `GET /v1/blocks`: return a page of block summaries, newest first."""
     text = request.query.get("before")
     before = None if text is None else read_uint(text, "before")
     limit = query_uint(request, "limit", BLOCKS_PER_PAGE, maximum=BLOCKS_PER_PAGE_MAX, minimum=1)
@@ -148,18 +151,18 @@ async def get_blocks(request: web.Request) -> web.Response:
 
 
 def read_block_name(text: str) -> int | bytes:
-    """Read a height or a block hash; ApiProblem otherwise."""
+    """Parse a block height or a block hash. Raises `ApiProblem` 400 if the text is neither."""
     return int(text) if _DIGITS.fullmatch(text) else read_hash(text, "block")
 
 
 async def get_block(request: web.Request) -> web.Response:
-    """Answer with one block by height or hash."""
+    """Handle `GET /v1/blocks/{block}`: return one block by height or hash."""
     at = read_block_name(request.match_info["block"])
     return web.json_response(await context_of(request).reader.view(lambda snapshot: block_view(snapshot, at)))
 
 
 async def get_header(request: web.Request) -> web.Response:
-    """Answer with the 224 bytes of a sealed header, whichever branch it is on."""
+    """Handle `GET /v1/headers/{hash}`: return the 224-byte signed header of a block on any branch."""
     block_hash = path_hash(request, "hash")
     sealed = context_of(request).node.chain.sealed_header(block_hash)
     if sealed is None:
@@ -170,7 +173,7 @@ async def get_header(request: web.Request) -> web.Response:
 
 
 async def get_statement(request: web.Request) -> web.Response:
-    """Answer with a statement and its receipt, or with its encoded bytes."""
+    """Handle `GET /v1/statements/{id}`: return a statement with its receipt, or its binary encoding."""
     statement_id = path_hash(request, "id")
     context = context_of(request)
     if wants_bytes(request):
@@ -187,7 +190,7 @@ async def get_statement(request: web.Request) -> web.Response:
 
 
 async def get_batches_by_root(request: web.Request) -> web.Response:
-    """Answer with the ids of an author's batches that have a records root, on the chain or waiting."""
+    """Return the ids of an author's confirmed and pending batches whose records have a given Merkle root."""
     author, root = path_hash(request, "author"), path_hash(request, "root")
     context = context_of(request)
     sealed = await context.reader.view(lambda snapshot: snapshot.chain.batches_of(author, root))
@@ -205,7 +208,7 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
 
 
 async def _about_image(context: ApiContext, compute: Callable[[Snapshot, Search | None], T]) -> T:
-    """Return what `compute` makes of the chain; what this node knows of its own search is for images not found."""
+    """Run an image query on the fast read path, or else in a reader thread with the facts for a "not found"."""
     found = await context.reader.look(lambda snapshot: compute(snapshot, None))
     if found is not None:
         return found
@@ -214,7 +217,7 @@ async def _about_image(context: ApiContext, compute: Callable[[Snapshot, Search 
 
 
 async def get_image(request: web.Request) -> web.Response:
-    """Answer with every registration of a pixel hash or file hash."""
+    """Handle `GET /v1/images/{hash}`: return every registration of a pixel hash or file hash."""
     digest, file_only = path_hash(request, "hash"), query_flag(request, "file_only", default=False)
     text = await _about_image(
         context_of(request),
@@ -224,7 +227,7 @@ async def get_image(request: web.Request) -> web.Response:
 
 
 async def get_looks(request: web.Request) -> web.Response:
-    """Answer with the registered images that look most like a perceptual hash."""
+    """Handle `GET /v1/looks/{look}`: return the registered images nearest to a perceptual hash."""
     look = path_hash(request, "look")
     distance = query_uint(request, "max_distance", LOOK_MATCH_DISTANCE, maximum=LOOK_BITS)
     limit = query_uint(request, "limit", LOOKS_FOUND_DEFAULT, maximum=LOOKS_FOUND_MAX, minimum=1)
@@ -241,7 +244,7 @@ async def get_looks(request: web.Request) -> web.Response:
 
 
 async def get_watermark(request: web.Request) -> web.Response:
-    """Answer with the registrations that a watermark names."""
+    """Handle `GET /v1/watermarks/{code}`: return the registrations that a watermark code refers to."""
     code = read_hash(request.match_info["code"], "code", CODE_BYTES)
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: watermark_view(snapshot, code))
@@ -249,7 +252,7 @@ async def get_watermark(request: web.Request) -> web.Response:
 
 
 async def get_evidence(request: web.Request) -> web.Response:
-    """Answer with a self-contained proof of one claim of a pixel hash (or file hash)."""
+    """Handle `GET /v1/evidence/{hash}`: return a proof file for one registration of a pixel hash or file hash."""
     digest = path_hash(request, "hash")
     number = query_uint(request, "claim", 0)
     version = query_uint(request, "version", VERSION_WITHOUT_LINKS, minimum=VERSION_WITHOUT_LINKS)
@@ -269,7 +272,7 @@ async def get_evidence(request: web.Request) -> web.Response:
             raise not_found(error.code, error.diagnostics(), got=digest.hex()) from error
 
     proof = await _about_image(context, build)
-    # Only version 1 is refused: released explorer pages link to `version=2`, and mean any proof with links.
+    # Enforce only version 1: released explorer pages use `version=2` for any proof with a checkpoint chain.
     if "version" in request.query and not linked and (needed := read_version(proof)) > version:
         raise ApiProblem(
             409,
@@ -284,7 +287,7 @@ async def get_evidence(request: web.Request) -> web.Response:
 
 
 async def get_absence(request: web.Request) -> web.Response:
-    """Answer with a self-contained proof that no image with a pixel hash is registered."""
+    """Handle `GET /v1/absence/{hash}`: return a proof file showing that a pixel hash is not registered."""
     digest = path_hash(request, "hash")
     context = context_of(request)
 
@@ -303,7 +306,7 @@ async def get_absence(request: web.Request) -> web.Response:
 
 
 async def get_trail(request: web.Request) -> web.Response:
-    """Answer with the steps that lead to a batch or stage."""
+    """Handle `GET /v1/stages/{id}/trail`: return the provenance of a batch or stage."""
     statement_id = path_hash(request, "id")
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: trail_view(snapshot, statement_id))
@@ -311,7 +314,7 @@ async def get_trail(request: web.Request) -> web.Response:
 
 
 async def get_object(request: web.Request) -> web.Response:
-    """Answer with a held image; 404 `object-not-available` when this node does not hold it."""
+    """Handle `GET /v1/objects/{hash}`: return a stored image file, or 404 `object-not-available`."""
     digest = path_hash(request, "hash")
     context = context_of(request)
     objects = context.objects
@@ -331,7 +334,7 @@ async def get_object(request: web.Request) -> web.Response:
 
 
 async def get_metrics(request: web.Request) -> web.Response:
-    """Answer with the Prometheus exposition."""
+    """Handle `GET /metrics`: return the Prometheus metrics."""
     return web.Response(
         body=context_of(request).metrics.render(),
         headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"},
@@ -339,7 +342,7 @@ async def get_metrics(request: web.Request) -> web.Response:
 
 
 async def get_health(request: web.Request) -> web.Response:
-    """Answer 200 while the node can read its chain, write to it and tell the time; never needs a token."""
+    """Handle `GET /healthz`: return 200 if the store is readable and writable and the clock seems right."""
     context = context_of(request)
     height = await context.reader.view(lambda snapshot: snapshot.height)
     trouble = context.node.store_trouble()

@@ -1,4 +1,4 @@
-"""Handlers for whoever browses the registry, or asks about many images at once."""
+"""Handles the routes for browsing batches and stages, and for looking up many images at once."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CLUSTER_MAX: Final = 65_534
 
 
 async def get_stages(request: web.Request) -> web.Response:
-    """Answer with batches and stages, newest first."""
+    """Handle `GET /v1/stages`: list batches and stages, newest first."""
     step, author, before = (request.query.get(name) for name in ("step", "author", "before"))
     if step not in {None, *STEPS}:
         raise bad_request("step", expected=f"one of {', '.join(STEPS)}", got=str(step)[:80])
@@ -40,7 +40,7 @@ async def get_stages(request: web.Request) -> web.Response:
 
 
 async def get_batch_images(request: web.Request) -> web.Response:
-    """Answer with images of a batch, in the order of the batch."""
+    """Handle `GET /v1/batches/{id}/images`: return a page of a batch's images, in record order."""
     batch, context = path_hash(request, "id"), context_of(request)
     first = query_uint(request, "first", 0)
     limit = query_uint(request, "limit", IMAGES_PER_PAGE, maximum=IMAGES_PER_PAGE_MAX, minimum=1)
@@ -56,7 +56,7 @@ async def get_batch_images(request: web.Request) -> web.Response:
 
 
 async def get_batch_clusters(request: web.Request) -> web.Response:
-    """Answer with the sizes of a batch's clusters."""
+    """Handle `GET /v1/batches/{id}/clusters`: return the number of a batch's images in each cluster."""
     batch = path_hash(request, "id")
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: clusters_view(snapshot, batch))
@@ -64,7 +64,7 @@ async def get_batch_clusters(request: web.Request) -> web.Response:
 
 
 async def get_batch_grants(request: web.Request) -> web.Response:
-    """Answer with who was granted the key of a private batch."""
+    """Handle `GET /v1/batches/{id}/grants`: list the viewers who were granted a private batch's key."""
     batch = path_hash(request, "id")
     return web.json_response(
         await context_of(request).reader.view(lambda snapshot: grants_view(snapshot, batch))
@@ -72,7 +72,7 @@ async def get_batch_grants(request: web.Request) -> web.Response:
 
 
 async def post_look_ups(request: web.Request) -> web.Response:
-    """Answer in a line for each hash how the image stands."""
+    """Handle `POST /v1/look-ups`: return a short registration status for each of many image hashes."""
     context = context_of(request)
     hashes = (await read_fields(request, context.config.read_body_seconds, required={"hashes"}))["hashes"]
     if not isinstance(hashes, list) or not 0 < len(hashes) <= HASHES_LOOKED_UP_MAX:

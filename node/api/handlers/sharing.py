@@ -1,4 +1,4 @@
-"""Who else than who asked may have an answer: pages of other origins, and caches on the way."""
+"""Sets the CORS and Cache-Control headers that decide whether other origins and proxies may use a response."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ READING: Final = frozenset({"GET", "HEAD"})
 
 
 def share(request: web.Request, response: web.StreamResponse, config: ApiConfig) -> None:
-    """Say who else may have an answer: pages of the origins that the operator lists, and caches between here and there."""
+    """Add CORS headers for allowed origins, and forbid shared caching if reads require a token."""
     if config.read_token:
         kept = response.headers["Cache-Control"]
         response.headers["Cache-Control"] = kept.replace("public", "private", 1)

@@ -1,7 +1,8 @@
-"""C2PA's Soft Binding Resolution API: other people's tools recover the manifest of a picture that lost it.
+"""Implements the C2PA Soft Binding Resolution API, with which other tools recover an image's stripped manifest.
 
-Owns these routes. What a manifest says is signed by whoever marked the picture, and checked by whoever asks. Nothing is
-fetched for anybody: a picture comes as bytes, never as an address (`/matches/byReference`).
+A soft binding is a watermark or fingerprint that survives the loss of metadata. The client verifies the
+signature of the returned manifest. `/matches/byReference` is not offered, so that the node never fetches a
+URL for a client.
 
 Source: C2PA Soft Binding API, version 2.4.
 """
@@ -52,35 +53,35 @@ FLAGS: Final = {"true": True, "false": False}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Match:
-    """An image that may be what a picture was made from."""
+    """A stored image that may be the original of the queried one."""
 
     file_hash: bytes
     score: int
-    """100 for the same pixels, 0 for none in common."""
+    """Similarity to the query, from 0 to 100, where 100 means identical pixels."""
     pixel_hash: bytes = b""
-    """Empty where only a manifest led to it."""
+    """The image's pixel hash, or empty if the image was found only through its manifest."""
 
 
 async def get_algorithms(_request: web.Request) -> web.Response:
-    """Answer with the names of the soft bindings that can be asked for."""
+    """Handle `GET /v1/services/supportedAlgorithms`: list the supported soft binding algorithms."""
     return web.json_response({"watermarks": [{"alg": TRUSTMARK}], "fingerprints": [{"alg": FINGERPRINT}]})
 
 
 async def get_matches_by_binding(request: web.Request) -> web.Response:
-    """Answer with the manifests of the pictures that have a soft binding."""
+    """Handle `GET /v1/matches/byBinding`: list the manifests of the images with a given soft binding."""
     query = request.query
     return await _by_binding(request, query.get("alg", ""), query.get("value", ""))
 
 
 async def post_matches_by_binding(request: web.Request) -> web.Response:
-    """Answer the same to a value in the body."""
+    """Handle `POST /v1/matches/byBinding`, which takes the soft binding in a JSON body instead of the URL."""
     seconds = context_of(request).config.read_body_seconds
     fields = await read_fields(request, seconds, required={"alg", "value"})
     return await _by_binding(request, fields["alg"], fields["value"])
 
 
 async def post_matches_by_content(request: web.Request) -> web.Response:
-    """Answer with the manifests of the registered pictures that a picture is a copy of."""
+    """Handle `POST /v1/matches/byContent`: list the manifests of registered images that match an uploaded one."""
     context, limit = context_of(request), _limit(request)
     held_objects(request)
     check_algorithm(request.query.get("alg", FINGERPRINT))
@@ -101,7 +102,7 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
 
 
 async def get_manifest(request: web.Request) -> web.Response:
-    """Answer with the manifest store of a registered picture, by the name of its newest manifest."""
+    """Handle `GET /v1/manifests/{manifestId}`: return the manifest store whose newest manifest has this label."""
     context, name = context_of(request), request.match_info["manifestId"]
     objects, index = held_objects(request), await _index(context)
     is_alone = FLAGS.get(request.query.get("returnActiveManifest", "false"))
@@ -135,7 +136,7 @@ def _limit(request: web.Request) -> int:
 
 
 async def _index(context: ApiContext) -> ManifestIndex:
-    """Return the manifests here, all of them; 503 while there are too many new ones."""
+    """Update the manifest index and return it. Raises `ApiProblem` 503 if indexing new images takes too long."""
     index = context.manifests
     if index is None:
         raise ApiProblem(404, "objects-disabled", "this node stores no images, so it has no manifests")
@@ -150,7 +151,7 @@ async def _index(context: ApiContext) -> ManifestIndex:
 
 
 async def _with_binding(context: ApiContext, algorithm: object, value: object) -> list[Match]:
-    """Return the images that have the value of a soft binding."""
+    """Return the images that match a soft binding, given as an algorithm name and a base64 value."""
     if algorithm == FINGERPRINT:
         return await _with_fingerprint(context, read_iscc(value))
     code = read_trustmark(value)
@@ -158,7 +159,7 @@ async def _with_binding(context: ApiContext, algorithm: object, value: object) -
 
 
 async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[Match]:
-    """Return the images that the 8 bytes of a watermark name."""
+    """Return the registered images that an 8-byte watermark code refers to, each with the given score."""
     named = await context.reader.view(lambda snapshot: watermark_view(snapshot, code))
     return [
         Match(
@@ -172,7 +173,7 @@ async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[
 
 
 async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:
-    """Return the images whose manifests have one of these ISCC units, or one near it."""
+    """Return the images whose manifests contain one of these ISCC units, or a similar one."""
     index = await _index(context)
 
     def search() -> Iterator[Match]:
@@ -186,7 +187,7 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 
 
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
-    """Return the registered images with these pixels, else those that it is a copy of. Call it during a turn."""
+    """Return the registered images that equal an upload or of which it is a copy. Call inside `Uploads.turn`."""
     work = context.uploads.work
     try:
         image = await work(lambda: examine_image(data, "image"))
@@ -207,7 +208,7 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
 
 
 async def _without_different(context: ApiContext, pixels: Pixels, nominated: list[Match]) -> list[Match]:
-    """Compare the first of the nominated files with an image, and return those that are not ruled out."""
+    """Compare the first `COMPARED_MAX` candidates with the pixels, and return those that do not prove different."""
     distinct = {match.file_hash: match for match in nominated}
     kept = []
     for match in list(distinct.values())[:COMPARED_MAX]:
@@ -220,7 +221,7 @@ async def _without_different(context: ApiContext, pixels: Pixels, nominated: lis
 
 
 def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
-    """Return the registered images with the same pixels, or else the same bytes."""
+    """Return the registered images with the same pixel hash or, failing that, the same file hash."""
     places: tuple[RecordPlace, ...] = ()
     if image.pixel_hash is not None:
         places = snapshot.chain.claims_of_pixels(image.pixel_hash, limit=CLAIMS_MAX)
@@ -229,13 +230,13 @@ def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
 
 
 def _near(snapshot: Snapshot, wanted: list[Wanted]) -> list[Match]:
-    """Return the registered images with a near perceptual hash, the nearest first."""
+    """Return the registered images with a similar perceptual hash, nearest first."""
     near = near_looks(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
     return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
 
 
 def _matches(snapshot: Snapshot, found: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
-    """Yield a match for each distance and place, except in pruned batches."""
+    """Yield a `Match` for each (hash distance, record position), skipping records that were pruned."""
     for distance, place in found:
         opened = snapshot.batches.open(snapshot.chain, place.place)
         if opened is not None:
@@ -244,13 +245,13 @@ def _matches(snapshot: Snapshot, found: Iterable[tuple[int, RecordPlace]]) -> It
 
 
 def _registered(snapshot: Snapshot, digests: Iterable[bytes]) -> list[bytes]:
-    """Return those of some images that are on the chain, the oldest registration first."""
+    """Return those file hashes that are registered on the chain, oldest registration first."""
     places = {digest: snapshot.chain.claims_of_file(digest, limit=1) for digest in digests}
     return sorted((digest for digest in places if places[digest]), key=lambda digest: places[digest][0])
 
 
 async def _name(context: ApiContext, found: list[Match], limit: int) -> web.Response:
-    """Answer with the names of the manifests that these images carry, each once, the likeliest first."""
+    """Return the JSON response that lists the distinct manifest labels of these matches, best score first."""
     objects = context.objects
     ordered = sorted(found, key=lambda match: -match.score)
     registered = await context.reader.view(

@@ -1,4 +1,4 @@
-"""Looking for a watermark in an uploaded image."""
+"""Reads the invisible watermark of an uploaded image."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ if TYPE_CHECKING:
 
 
 async def find_watermark(context: ApiContext, data: bytes) -> Found | None:
-    """Return the watermark of an image, None without one. It takes a turn of `context.uploads`."""
+    """Decode an uploaded image and return its watermark, if any. Waits for a slot in `context.uploads`."""
     return await context.uploads.run(data, _read)
 
 
 def read_watermark(data: bytes, pixels: Pixels) -> Found | None:
-    """Return the watermark of a decoded file, as it is displayed or as it is stored. This blocks."""
+    """Return a decoded image's watermark, trying its displayed and its stored orientation. This call blocks."""
     from ....media.watermark.reading import read, read_in_file  # noqa: PLC0415 - it loads numpy
 
     return read_in_file(data, pixels, read)

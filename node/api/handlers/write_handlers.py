@@ -1,4 +1,4 @@
-"""Handlers that change something: submitting statements and keeping images. Both need the token."""
+"""Handles the routes that submit statements and upload single image files. Both require an API token."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ Item = Statement | ApiProblem
 
 
 async def post_statements(request: web.Request) -> web.Response:
-    """Take one statement (octets) or many (a canonical array of them) into the durable mempool."""
+    """Handle `POST /v1/statements`: add one encoded statement, or an array of them, to the durable mempool."""
     context = context_of(request)
     check_media_type(request, ONE, MANY)
-    # Also who has to wait is heard out: clients take an answer in the middle of their request for a failure.
+    # Read the body even if the mempool is full: clients treat an early response as a connection failure.
     body = await read_body(request, context.config.read_body_seconds)
     if request.content_type == MANY:
         _check_room(context, None)
@@ -59,9 +59,10 @@ async def post_statements(request: web.Request) -> web.Response:
 
 
 def _check_room(context: ApiContext, author: bytes | None) -> int:
-    """Refuse a request as a whole, before the work that its statements make, when its author has to wait.
+    """Return how many of an author's statements the mempool can take now, or raise 429 if it can take none.
 
-    Returns how many statements there is room for; what is beyond that is not even decoded.
+    This runs before the request's remaining statements are decoded, so that an overloaded node wastes no
+    work.
     """
     pool, coming = context.node.pool, context.load.statements
     limits = pool.room(time.monotonic())
@@ -85,10 +86,10 @@ def _split(body: bytes) -> list[bytes]:
 
 
 def _many_response(results: Sequence[dict[str, Any] | ApiProblem]) -> web.Response:
-    """Answer 202 when every statement is held, 207 when some are not; each has its own result.
+    """Return the per-statement results of a bulk submission, with status 202 if all were accepted and 207 if not.
 
     Raises:
-        ApiProblem: 429; all of them have to wait.
+        ApiProblem: 429, if the mempool had no room for any of them.
     """
     waits = [result for result in results if isinstance(result, ApiProblem) and result.status == TOO_MANY]
     if len(waits) == len(results):
@@ -125,7 +126,7 @@ def _decode(data: bytes, limit: int) -> Item:
 
 
 async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, Any] | ApiProblem]:
-    """Return the result of every item: those on the chain already, those held now, and the refused."""
+    """Submit decoded statements, and return a receipt or an error for each item, in order."""
     statements = [item for item in items if isinstance(item, Statement)]
     sealed = await context.reader.view(lambda snapshot: _sealed_results(snapshot, context, statements))
     offered = [item for item in statements if item.id not in sealed]
@@ -136,7 +137,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 
         def look(snapshot: Snapshot) -> dict[bytes, dict[str, Any]]:
             following.update({item.author: context.next_sequence(item.author, snapshot) for item in refused})
-            # A block may have taken one between the first look and the mempool's answer: that is no refusal.
+            # A statement that a block confirmed since the first check counts as accepted, not refused.
             return _sealed_results(snapshot, context, refused)
 
         sealed |= await context.reader.view(look)
@@ -156,7 +157,7 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
 def _sealed_results(
     snapshot: Snapshot, context: ApiContext, statements: Sequence[Statement]
 ) -> dict[bytes, dict[str, Any]]:
-    """Return the present receipts of statements that are on the chain already."""
+    """Return the receipts of those statements that are already on the chain, by statement id."""
     found = {}
     for statement in statements:
         place = snapshot.chain.place_of(statement.id)
@@ -193,12 +194,12 @@ def _result(
 
 
 async def put_object(request: web.Request) -> web.Response:
-    """Keep an image of a registered or waiting batch: a plain one if that is public, else an encrypted one."""
+    """Handle `PUT /v1/objects/{hash}`: store an image of a known batch, encrypted if the batch is private."""
     digest = path_hash(request, "hash")
     context, objects = context_of(request), held_objects(request)
     if (
         request.content_length or 0
-    ) > MAX_HTTP_BODY_BYTES:  # a smaller body is read, so the connection can go on
+    ) > MAX_HTTP_BODY_BYTES:  # smaller bodies are read first, to keep the connection usable
         objects.check_size(request.content_length or 0)
     limit = max(
         objects.max_file_bytes + 1, MAX_HTTP_BODY_BYTES

@@ -1,4 +1,4 @@
-"""Views: JSON-ready dictionaries computed from one `Snapshot`, used by the JSON API and the explorer alike.
+"""Builds the JSON-ready dictionaries ("views") that both the JSON API and the explorer present.
 
-Hashes are hex, times are Unix milliseconds, and nothing here does I/O beyond the snapshot.
+Most views are computed from one `Snapshot` of the chain. Hashes are hex, and times are Unix milliseconds.
 """

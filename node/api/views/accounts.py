@@ -1,4 +1,4 @@
-"""Accounts, roles and proposals as JSON."""
+"""Builds the JSON for accounts, roles and role proposals."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .statements import proposal_payload_view
 
 
 def role_entry_view(role: Role, key: bytes, entry: RoleEntry, height: int) -> JsonObject:
-    """Return one (role, key) with every interval in which it was held."""
+    """Return the JSON for one key's role, with every range of heights in which the key held it."""
     return {
         "role": role.label,
         "key": key.hex(),
@@ -30,9 +30,9 @@ def role_entry_view(role: Role, key: bytes, entry: RoleEntry, height: int) -> Js
 
 
 def account_view(snapshot: Snapshot, key: bytes, *, pooled_sequence: int) -> JsonObject:
-    """Return roles at the next height and the sequences of a key; a key never seen has none of either.
+    """Return the JSON for a key: its roles in the next block and its next sequence number.
 
-    `pooled_sequence`: the sequence that the mempool would take next.
+    `pooled_sequence` is the next sequence number when the key's statements in the mempool are counted.
     """
     following = snapshot.height + 1
     sequence = snapshot.state.next_sequence(key)
@@ -51,7 +51,7 @@ def account_view(snapshot: Snapshot, key: bytes, *, pooled_sequence: int) -> Jso
 
 
 def role_entries(snapshot: Snapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
-    """Yield everything the state knows of roles, by role and key."""
+    """Yield (role, key, entry) for every current or former holder of a role."""
     for role in Role:
         prefix = role_key(role, b"")
         for key, value in snapshot.chain.reader.scan(Table.ROLES, start=prefix, stop=prefix_stop(prefix)):
@@ -59,7 +59,7 @@ def role_entries(snapshot: Snapshot) -> Iterator[tuple[Role, bytes, RoleEntry]]:
 
 
 def roles_view(snapshot: Snapshot, height: int | None) -> JsonObject:
-    """Return who holds which role for block `height` (default: the next block), and who ever did."""
+    """Return the JSON for all current and former role holders as of block `height`, by default the next one."""
     at = snapshot.height + 1 if height is None else height
     entries: list[JsonObject] = []
     names = names_of(snapshot.chain, snapshot.state)
@@ -77,7 +77,7 @@ def roles_view(snapshot: Snapshot, height: int | None) -> JsonObject:
 
 
 def proposals_view(snapshot: Snapshot) -> JsonObject:
-    """Return role proposals: open ones first, then the newest."""
+    """Return the JSON for the role proposals: open ones first, and otherwise newest first."""
     prefix = proposal_key(b"")
     rows = snapshot.chain.reader.scan(
         Table.ROLES, start=prefix, stop=prefix_stop(prefix), limit=PROPOSALS_MAX

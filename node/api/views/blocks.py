@@ -1,4 +1,4 @@
-"""Blocks and headers as JSON."""
+"""Builds the JSON for blocks and headers."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ JsonObject = dict[str, Any]
 
 
 def header_view(sealed: SealedHeader) -> JsonObject:
-    """Return every field of a header, its hash and its seal."""
+    """Return the JSON for a block header, including its hash and the producer's signature (`seal`)."""
     header = sealed.header
     return {
         "height": header.height,
@@ -36,7 +36,7 @@ def header_view(sealed: SealedHeader) -> JsonObject:
 
 
 def statement_summary(statement: Statement, index: int) -> JsonObject:
-    """Return what a list of statements shows of each."""
+    """Return the short JSON form of a statement, as listed in a block."""
     batch = statement.header.batch
     return {
         "index": index,
@@ -51,7 +51,7 @@ def statement_summary(statement: Statement, index: int) -> JsonObject:
 
 
 def block_summary(snapshot: Snapshot, height: int) -> JsonObject:
-    """Return what a list of blocks shows of one."""
+    """Return the short JSON form of the block at `height`, as shown in lists of blocks."""
     sealed = snapshot.header_at(height)
     counts = snapshot.counts.get(snapshot.chain, sealed.hash)
     return {
@@ -77,7 +77,7 @@ def blocks_view(snapshot: Snapshot, *, before: int | None, limit: int) -> JsonOb
 
 
 def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block | None, bool]:
-    """Return (header, block with its body if it is here, on the active chain) by height or hash.
+    """Find a block by height or hash. Return its header, the block if its body is stored, and whether it is active.
 
     Raises:
         ApiProblem: 404 `block-not-found`.
@@ -99,7 +99,7 @@ def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block
 
 
 def block_view(snapshot: Snapshot, at: int | bytes) -> JsonObject:
-    """Return a whole block but for the payloads."""
+    """Return the JSON for a block: its header and a summary of each statement, without payloads."""
     sealed, block, active = find_block(snapshot, at)
     statements = () if block is None else block.body.statements
     following = snapshot.chain.block_hash(sealed.height + 1) if active else None
@@ -118,7 +118,7 @@ def block_view(snapshot: Snapshot, at: int | bytes) -> JsonObject:
 
 
 def time_interval(snapshot: Snapshot, sealed: SealedHeader) -> JsonObject:
-    """Return when an active block was sealed: after its median time past, before its time plus the limit."""
+    """Return the bounds on when a block was mined: its median time past, and its timestamp plus the future limit."""
     first = max(sealed.height - MEDIAN_TIME_SPAN, 0)
     heights = range(first, sealed.height)
     times = [snapshot.header_at(height).header.time_ms for height in heights] or [sealed.header.time_ms]

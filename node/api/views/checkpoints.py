@@ -1,4 +1,4 @@
-"""Blocks that administrators vouched for as JSON: who did, and who still could."""
+"""Builds the JSON for checkpoint votes: the blocks that administrators have signed, and who signed each."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ _HEIGHT_END = len(ENDORSEMENTS_PREFIX) + 8
 
 
 def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[int] = ()) -> JsonObject:
-    """Return the blocks from height `first` on that administrators vouched for, highest first.
+    """Return the JSON for the blocks from height `first` upwards that have checkpoint votes, highest first.
 
-    Without `first`, from the highest checkpoint in force on. `at`: heights whose hashes are wanted, whoever vouched.
+    `first` defaults to the height of the latest checkpoint. The result also includes the active chain's block
+    hashes at the heights in `at`.
     """
     in_force = checkpoint_view(snapshot)
     if first is None:
@@ -58,7 +59,7 @@ def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[
 
 
 def _changes(snapshot: Snapshot) -> list[int]:
-    """Return the heights of the blocks that changed who the administrators are or how many decide, ascending."""
+    """Return the heights of the blocks that changed the set of administrators or the quorum, ascending."""
     start = role_key(Role.ADMIN, b"")
     rows = snapshot.chain.reader.scan(
         Table.ROLES, start=start, stop=prefix_stop(start), limit=ROLE_ENTRIES_MAX
@@ -66,6 +67,6 @@ def _changes(snapshot: Snapshot) -> list[int]:
     bounds = {
         bound for _, value in rows for interval in RoleEntry.decode(value).intervals for bound in interval
     }
-    # A change acts from the block after its own; what begins with block 1 is the genesis' word.
+    # A change takes effect one block later. Roles that start at block 1 come from the genesis.
     changes = {bound - 1 for bound in bounds if 1 < bound < OPEN_END}
     return sorted(changes | changed_quorums(snapshot.chain).keys())

@@ -1,4 +1,4 @@
-"""Keys that said two things in one place, as JSON; call on the event loop's thread."""
+"""Builds the JSON for keys that signed conflicting blocks or statements. Call it on the event loop's thread."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from .blocks import JsonObject
 
 
 def counts_view(found: Equivocations) -> JsonObject:
-    """Return the counts since the node started."""
+    """Return the JSON counts of equivocations, and of equivocating keys, since the node started."""
     return {"blocks": found.counts.blocks, "statements": found.counts.statements, "keys": len(found)}
 
 
 def equivocation_view(found: Equivocation) -> JsonObject:
-    """Return the evidence of one place: heights and parents of blocks, sequences of statements."""
+    """Return the JSON for one equivocation: both hashes, and their shared height and parent or sequence number."""
     if found.kind is EquivocationKind.BLOCK:
         place: JsonObject = {"height": found.number, "parent": found.parent.hex()}
     else:
@@ -27,12 +27,12 @@ def equivocation_view(found: Equivocation) -> JsonObject:
 
 
 def key_view(found: Equivocations, key: bytes) -> list[JsonObject]:
-    """Return the evidence of one key, oldest first."""
+    """Return the JSON for one key's equivocations, oldest first."""
     return [equivocation_view(item) for item in found.of(key)]
 
 
 def equivocations_view(found: Equivocations) -> JsonObject:
-    """Return the counts, and the evidence of every key, those that did it last first."""
+    """Return the JSON for the equivocation counts and each key's evidence, most recent offender first."""
     counts = found.counts
     return {
         "blocks": counts.blocks,

@@ -1,4 +1,4 @@
-"""Who was granted the key of a private batch."""
+"""Builds the JSON for the grants that give viewers the decryption key of a private batch."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .blocks import JsonObject
 
 
 def grants_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
-    """Return the newest grants of a batch, oldest first, each with the wrapped key.
+    """Return the JSON for a batch's latest `GRANTS_MAX` viewer grants, oldest first, with their wrapped keys.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.

@@ -1,4 +1,4 @@
-"""The answer to a look-up, as it is sent: what the records of a batch have in common is written once for all of them."""
+"""Serialises the response to an image lookup, caching the JSON text that all records of a batch share."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .images import RECORD_FIELDS, find_places, image_view, record_view
 def image_json(
     snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> str:
-    """Return `image_view` as JSON.
+    """Return `image_view` as JSON text, reusing the batch's cached text where possible.
 
     Raises:
         ApiProblem: 404 `not-registered`.
@@ -24,7 +24,7 @@ def image_json(
     opened = _unnamed(snapshot, places)
     if opened is None or opened.told is None:
         view = image_view(snapshot, digest, search, file_only=file_only)
-        opened = _unnamed(snapshot, places)  # which it now is, unless its batch is too large to be kept
+        opened = _unnamed(snapshot, places)  # `image_view` has cached the batch, unless it is too large
         if opened is None:
             return json.dumps(view)
         opened.told = _without_record(view)
@@ -34,13 +34,13 @@ def image_json(
 
 
 def _unnamed(snapshot: Snapshot, places: tuple[RecordPlace, ...]) -> OpenBatch | None:
-    """Return the open batch of an image that was registered once and that no other statement names."""
+    """Return the cached batch of an image that has one registration and that no other statement refers to."""
     opened = snapshot.batches.at_hand(snapshot.chain, places[0].place) if len(places) == 1 else None
     return None if opened is None or places[0].record in opened.named else opened
 
 
 def _without_record(view: JsonObject) -> tuple[str, str]:
-    """Return the text before and after what a view says of its only record alone."""
+    """Return the JSON text before and after the record-specific fields of a view with a single registration."""
     (claim,) = view["claims"]
     around = {name: value for name, value in view.items() if name not in {"hash", "matched", "claims"}}
     common = {name: value for name, value in claim.items() if name not in RECORD_FIELDS}

@@ -1,4 +1,4 @@
-"""Registered images as JSON: every claim of a pixel or file hash, and the nearest looks."""
+"""Builds the JSON for registered images: the registrations ("claims") of a hash, and perceptual hash matches."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from .statements import stage_view
 RECORD_FIELDS: Final = frozenset(
     {"place", "record_index", "pixel_hash", "file_hash", "generator_index", "cluster"}
 )
-"""What a claim says of its record alone; the rest is the same for all records of a batch that nobody names."""
+"""The fields of a registration that vary by record. The rest is shared by a batch's unreferenced records."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class Claim:
 
 
 def load_claim(snapshot: Snapshot, place: RecordPlace) -> Claim | None:
-    """Return a claim with its record, for programs; None when the body that holds it was pruned."""
+    """Load a registration's record and batch from the chain, or return None if its block was pruned."""
     statement = snapshot.chain.statement_at(place.place)
     if statement is None or statement.header.batch is None:
         return None
@@ -76,7 +76,7 @@ def find_places(
 def image_view(
     snapshot: Snapshot, digest: bytes, search: Search | None = None, *, file_only: bool = False
 ) -> JsonObject:
-    """Return every claim of an image, oldest first.
+    """Return the JSON for an image: its overall result and every registration, oldest first.
 
     Raises:
         ApiProblem: 404 `not-registered`.
@@ -96,13 +96,13 @@ def image_view(
 
 
 def checkpoint_view(snapshot: Snapshot) -> JsonObject | None:
-    """Return the highest checkpoint that reached the quorum."""
+    """Return the height and hash of the latest checkpoint as JSON, or None if there is none."""
     found = snapshot.state.checkpoint()
     return None if found is None else {"height": found[0], "hash": found[1].hex()}
 
 
 def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
-    """Return one claim: where it stands, who made it, when, and from what."""
+    """Return the JSON for one registration of an image: its position, author, time and provenance stages."""
     opened = snapshot.batches.at_hand(snapshot.chain, place.place)
     if opened is not None and opened.claim is not None and place.record not in opened.named:
         return {**opened.claim, **record_view(place, opened.records[place.record])}
@@ -117,7 +117,7 @@ def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
 
 
 def _standing(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
-    """Return where and when a record was registered."""
+    """Return the JSON fields that say in which block, and when, a record was registered."""
     sealed = snapshot.header_at(place.height)
     return {
         "place": _place_view(place),
@@ -133,7 +133,7 @@ def _place_view(place: RecordPlace) -> JsonObject:
 
 
 def record_view(place: RecordPlace, record: Record) -> JsonObject:
-    """Return the `RECORD_FIELDS` of a claim."""
+    """Return the JSON fields of a registration that are specific to its record (`RECORD_FIELDS`)."""
     return {
         "place": _place_view(place),
         "record_index": place.record,
@@ -167,7 +167,7 @@ def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> Js
 
 
 def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
-    """Return a named stage, `"none"` when none was named."""
+    """Return the JSON for a stage that a batch refers to, or `"none"` if the reference is empty."""
     if statement_id == ABSENT:
         return "none"
     found = snapshot.chain.statement(statement_id)
@@ -184,13 +184,13 @@ def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
 
 
 def is_disputed(snapshot: Snapshot, author: bytes, height: int) -> bool:
-    """Tell whether a revocation put the author's registrations from this height on in doubt."""
+    """Return whether the author's key was revoked as compromised in a way that covers this height."""
     entries = (snapshot.state.role(role, author) for role in PERMISSIONS[Kind.IMAGE_BATCH])
     return disputed_since(entries, height) is not None
 
 
 def _remarks(snapshot: Snapshot, batch: Statement, at: RecordPlace, record: Record) -> JsonObject:
-    """Return retraction and attestations of one record, from the statements that name its batch."""
+    """Return the JSON fields for a record's withdrawals, attestations and revocation reasons."""
     entry = snapshot.state.stage(batch.id)
     whole = entry is not None and entry.retracted_height > 0
     mentions = Mentions(snapshot.chain)
@@ -215,7 +215,7 @@ def _remarks(snapshot: Snapshot, batch: Statement, at: RecordPlace, record: Reco
 def looks_view(
     snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[Wanted] = ()
 ) -> JsonObject:
-    """Return the registered images whose perceptual hash is nearest, nearest first; `also` are further hashes."""
+    """Return the JSON for the registered images nearest to perceptual hash `look`, or to any hash in `also`."""
     wanted = (Wanted(look=look, max_distance=max_distance), *also)
     found, scanned, complete = near_looks(snapshot, wanted, limit=limit)
     return {
@@ -238,14 +238,14 @@ def looks_view(
 
 
 def near_looks(snapshot: Snapshot, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int, bool]:
-    """Return the images nearest to any of some looks, how many were searched, and True: that is all of them."""
+    """Search by perceptual hash. Return the nearest images, the number searched, and True for a complete search."""
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
 def nearest_looks(
     snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
-    """Return (distance, place) of the nearest looks, how many were scanned, and whether that was all."""
+    """Search for one perceptual hash. Return (distance, position) pairs, the number searched, and completeness."""
     wanted = (Wanted(look=look, max_distance=max_distance),)
     found, scanned, complete = near_looks(snapshot, wanted, limit=limit)
     return [(near.distance, near.place) for near in found], scanned, complete

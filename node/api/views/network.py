@@ -1,4 +1,4 @@
-"""The node and its network as JSON: status, parameters, genesis, peers."""
+"""Builds the JSON for the node's status, its peers and the network's genesis."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from .upgrades import live_upgrade
 
 
 def genesis_view(genesis: Genesis) -> JsonObject:
-    """Return the genesis as its file has it."""
+    """Return the genesis as JSON, in the format of `genesis.json`."""
     return dict(json.loads(GenesisDocument.of(genesis).encode()))
 
 
 def peer_view(peer: PeerInfo) -> JsonObject:
-    """Return one peer."""
+    """Return the JSON for one connected peer."""
     return {
         "node_key": peer.node_key.hex(),
         "address": peer.address,
@@ -42,7 +42,7 @@ def peer_view(peer: PeerInfo) -> JsonObject:
 
 
 def live_status(node: NodePort) -> JsonObject:
-    """Return the parts of the status that are in memory; call on the event loop's thread."""
+    """Return the fields of the node status that need no store read. Call this on the event loop's thread."""
     status, tree = node.status(), node.chain.tree
     return {
         "network_id": node.chain.network_id.hex(),
@@ -80,14 +80,14 @@ def live_status(node: NodePort) -> JsonObject:
 
 
 def images_view(objects: ObjectFolder | None) -> JsonObject | None:
-    """Return how many images are here; None when this node keeps none."""
+    """Return the number and size of the stored images as JSON, or None if this node stores no images."""
     if objects is None:
         return None
     return {"held": objects.count, "fetched": objects.fetched_count, "bytes": objects.size_bytes}
 
 
 def uploads_view(objects: ObjectFolder | None) -> JsonObject | None:
-    """Return the limits for uploads and how much of them is used; None when this node keeps no images."""
+    """Return the limits and usage of upload space as JSON, or None if this node stores no images."""
     if objects is None:
         return None
     space, remote = objects.space(), objects.files.remote
@@ -102,7 +102,7 @@ def uploads_view(objects: ObjectFolder | None) -> JsonObject | None:
 
 
 def sync_view(status: NodeStatus) -> JsonObject:
-    """Return how far this node is behind the best chain that it can have."""
+    """Return the JSON for how far this node is behind the best chain that it can download."""
     return {
         "syncing": status.syncing,
         "headers": status.best_known_height,
@@ -116,27 +116,27 @@ def sync_view(status: NodeStatus) -> JsonObject:
 
 
 def store_view(trouble: StoreTrouble | None) -> JsonObject:
-    """Return whether the store takes changes, and since when and why not."""
+    """Return the JSON for the store's health: `ok`, or `failing` with the reason and start time."""
     if trouble is None:
         return {"state": "ok", "reason": None, "since_ms": None}
     return {"state": "failing", "reason": trouble.reason, "since_ms": trouble.since_ms}
 
 
 def clock_view(trouble: ClockTrouble | None) -> JsonObject:
-    """Return whether this machine's clock seems right, else what is wrong and what to do."""
+    """Return the JSON for the clock's health: `ok`, or `wrong` with the reason and the remedy."""
     if trouble is None:
         return {"state": "ok", "reason": None, "cure": None}
     return {"state": "wrong", "reason": trouble.reason, "cure": trouble.cure}
 
 
 def reorg_view(watch: ReorgWatch) -> JsonObject:
-    """Return the counts since the node started, and the last alarm."""
+    """Return the JSON for the reorganisation counts since the node started, and the latest alarm."""
     alarm = watch.alarm
     return {**asdict(watch.counts), "alarm": None if alarm is None else alarm_view(alarm)}
 
 
 def alarm_view(alarm: ReorgAlarm) -> JsonObject:
-    """Return one alarm."""
+    """Return the JSON for an alarm about a deep reorganisation or a refused fork."""
     return {
         "reason": alarm.reason,
         "at_ms": alarm.at_ms,
@@ -148,5 +148,5 @@ def alarm_view(alarm: ReorgAlarm) -> JsonObject:
 
 
 def stored_status(snapshot: Snapshot) -> JsonObject:
-    """Return the parts of the status that are in the store."""
+    """Return the fields of the node status that are read from the store: the latest checkpoint."""
     return {"checkpoint": checkpoint_view(snapshot)}

@@ -1,4 +1,4 @@
-"""What is registered, to browse: batches and stages, newest first; the images and clusters of a batch; many look-ups."""
+"""Builds the JSON for browsing the registry: batches and stages, a batch's images and clusters, and bulk lookups."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from .images import image_view
 from .statements import batch_view, stage_view
 
 STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
-"""What there is in the list of stages."""
+"""The valid values of the `step` filter: image batches and each type of stage."""
 
 _ID_BYTES = 32
 Entry: TypeAlias = tuple[bytes, StageEntry]
@@ -33,17 +33,17 @@ Entry: TypeAlias = tuple[bytes, StageEntry]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """Which batches and stages a page lists."""
+    """The filter and page size for a list of batches and stages."""
 
     step: str | None
-    """One of `STEPS`; None for all."""
+    """List only entries of this type, one of `STEPS`. None lists all types."""
     author: bytes | None
     before: int | None
-    """Height below which they stand."""
+    """List only entries below this block height. None starts at the tip."""
     limit: int
 
     def admits(self, entry: StageEntry) -> bool:
-        """Tell whether an entry belongs to the list."""
+        """Return whether a batch or stage passes this filter."""
         return (
             self.step in {None, _step(entry)}
             and self.author in {None, entry.author}
@@ -56,7 +56,7 @@ def _step(entry: StageEntry) -> str:
 
 
 def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
-    """Return a page of batches and stages. A block is never split, so a page may have a few more than asked for."""
+    """Return the JSON for a page of batches and stages. It may exceed the limit, because blocks are not split."""
     found, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
     standings = Standings(snapshot.chain, snapshot.state)
     items = []
@@ -83,14 +83,17 @@ def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
 
 
 def _entries(snapshot: Snapshot, wanted: Wanted) -> Iterator[Entry]:
-    """Yield the entries of the state that are wanted, in no order of time."""
+    """Yield the batches and stages that pass the filter, in no particular order."""
     for key, value in snapshot.chain.reader.scan(Table.STAGES):
         if len(key) == _ID_BYTES and wanted.admits(entry := StageEntry.decode(value)):
             yield key, entry
 
 
 def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
-    """Return the newest entries, all of a block or none, and whether there are no others; without keeping all."""
+    """Return the newest `limit` entries, rounded up to whole blocks, and whether none was left out.
+
+    Older entries are discarded during the scan, so that memory stays bounded.
+    """
     kept: list[Entry] = []
     room, are_all = 4 * limit, True
     for entry in entries:
@@ -120,7 +123,7 @@ def batch_images_view(
     limit: int,
     cluster: int | None,
 ) -> JsonObject:
-    """Return the images of a batch from number `first` on, those of one cluster only if it is named.
+    """Return the JSON for a page of a batch's images from index `first`, optionally limited to one cluster.
 
     Raises:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
@@ -156,10 +159,10 @@ def batch_images_view(
 
 
 def clusters_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
-    """Return how many images of a batch are in each cluster, and the number of the first one.
+    """Return the JSON for a batch's clusters: the size of each, and the index of its first image.
 
     Raises:
-        ApiProblem: as `batch_images_view`.
+        ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
     _, opened = _open(snapshot, batch)
     found = list(_clusters(opened.records))
@@ -173,7 +176,7 @@ def clusters_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
 
 
 def _clusters(records: Records) -> Iterator[int]:
-    """Yield the cluster of each record, the last two of its bytes, without decoding the rest."""
+    """Yield each record's cluster number from its last two bytes, without decoding the rest."""
     packed = records.packed
     pairs = zip(
         packed[RECORD_BYTES - 2 :: RECORD_BYTES], packed[RECORD_BYTES - 1 :: RECORD_BYTES], strict=True
@@ -182,7 +185,7 @@ def _clusters(records: Records) -> Iterator[int]:
 
 
 def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
-    """Return where a batch stands on the chain, and its records."""
+    """Return a batch's position on the chain and its decoded records, or raise `ApiProblem` 404."""
     entry, place = snapshot.state.stage(batch), snapshot.chain.place_of(batch)
     if entry is None or place is None or entry.kind is not Kind.IMAGE_BATCH:
         raise not_found(
@@ -200,7 +203,7 @@ def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
 
 
 def found_view(snapshot: Snapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
-    """Return in one line for each hash how the image stands, and where it was registered first."""
+    """Return the JSON for a bulk lookup: each hash's result and its first registration."""
     return {"images": [_found(snapshot, digest, search) for digest in digests], "height": snapshot.height}
 
 

@@ -1,4 +1,4 @@
-"""How an image, a batch or a stage stands, as JSON: the judgement of `consensus.audit.outcome`."""
+"""Builds the JSON for the revocation status of an image, batch or stage, as `consensus.audit.outcome` judges it."""
 
 from __future__ import annotations
 
@@ -11,14 +11,17 @@ from .blocks import JsonObject
 
 
 def reasons_view(reasons: Iterable[Reason]) -> list[JsonObject]:
-    """Return what speaks against something."""
+    """Return the JSON for the reasons to distrust an image or statement, such as a withdrawal or a revoked key."""
     return [
         {"cause": item.cause.value, "severity": item.severity.label, "text": item.text} for item in reasons
     ]
 
 
 def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | None = None) -> JsonObject:
-    """Judge an image by its claims, the oldest first; null for all when this node dropped the oldest, which decides."""
+    """Return the JSON for an image's overall result, given its registrations in order of age.
+
+    The oldest registration decides, so the result is null if this node has pruned it.
+    """
     registrations = [
         Registration(
             reasons=tuple(_reason(item) for item in claim["reasons"]),
@@ -33,13 +36,13 @@ def standing_view(claims: Sequence[JsonObject], names: Mapping[bytes, str] | Non
 
 
 def claims_replaced_faces(claim: JsonObject) -> bool:
-    """Tell whether a claim is that of a photograph with replaced faces."""
+    """Return whether a registration's model declares the image to be a photograph with replaced faces."""
     model = claim.get("model")
     return isinstance(model, dict) and has_replaced_faces(model.get("details", {}).items())
 
 
 def outcome_view(outcome: Outcome | None) -> JsonObject:
-    """Return a judgement."""
+    """Return the JSON for an audit outcome: result, severity, headline and reasons. None gives null fields."""
     return {
         "result": None if outcome is None else outcome.result.value,
         "severity": None if outcome is None else outcome.severity.label,

@@ -1,4 +1,4 @@
-"""Statements and their payloads as JSON, with the receipt that they have reached."""
+"""Builds the JSON for statements, their payloads and their receipt levels."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ from ..base.snapshot import Snapshot
 from .blocks import JsonObject
 
 CONFIRMED_FROM: Final = 2
-"""Confirmations from which a statement counts as `confirmed`; with one it is `sealed`."""
+"""Number of confirmations at which a statement's receipt level changes from `sealed` to `confirmed`."""
 
 
 class Receipt(StrEnum):
-    """How far a statement has come."""
+    """The receipt level of a statement: its progress from the mempool into the chain. `SEALED` means mined."""
 
     QUEUED = "queued"
     RELAYED = "relayed"
@@ -46,7 +46,7 @@ class Receipt(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pooled:
-    """What the mempool knows of a statement id."""
+    """A statement's status in the mempool: the statement, how many peers have it, or why it was dropped."""
 
     statement: Statement | None = None
     holders: int = 0
@@ -54,12 +54,12 @@ class Pooled:
 
 
 def reference(value: bytes) -> str | None:
-    """Return a reference as hex, None when it is not given."""
+    """Return an optional hash field as hex, or None if it is `ABSENT`."""
     return None if value == ABSENT else value.hex()
 
 
 def batch_view(batch: BatchHeader) -> JsonObject:
-    """Return the signed header of an image batch."""
+    """Return the JSON for the signed header of an image batch."""
     return {
         "record_count": batch.record_count,
         "records_root": batch.records_root.hex(),
@@ -80,7 +80,7 @@ def batch_view(batch: BatchHeader) -> JsonObject:
 
 
 def receipt_of(place: Place | None, confirmations: int, pooled: Pooled) -> Receipt:
-    """Return the level that a known statement has reached."""
+    """Return a known statement's receipt level, from its position on the chain or its status in the mempool."""
     if place is not None:
         return Receipt.CONFIRMED if confirmations >= CONFIRMED_FROM else Receipt.SEALED
     if pooled.statement is None:
@@ -89,7 +89,7 @@ def receipt_of(place: Place | None, confirmations: int, pooled: Pooled) -> Recei
 
 
 def statement_view(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> JsonObject:
-    """Return a statement wherever it stands: on the chain, in the mempool, or dropped with a reason.
+    """Return the JSON for a statement that is on the chain, in the mempool, or recently dropped.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.
@@ -137,16 +137,16 @@ def statement_bytes(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> 
 
 
 def _dropped_fields(drop: Drop | None) -> JsonObject:
-    """Fields that are still known without the statement itself (dropped, or its body pruned)."""
+    """Return the JSON fields that the mempool still remembers about a dropped statement, if any."""
     if drop is None:
         return {}
     return {"leaf": drop.leaf.hex(), "author": drop.author.hex(), "sequence": drop.sequence}
 
 
 def statement_fields(statement: Statement, tip_height: int = 0) -> JsonObject:
-    """Return what a statement itself says, its payload too (records of a batch are counted, not listed).
+    """Return the JSON for a statement's header and payload. A batch's records are counted, not listed.
 
-    `tip_height` tells whether a grant still holds.
+    `tip_height` determines whether a viewer grant has expired.
     """
     header = statement.header
     expires = header.valid_until_height
@@ -166,7 +166,7 @@ def statement_fields(statement: Statement, tip_height: int = 0) -> JsonObject:
 
 
 def stage_view(stage: Stage) -> JsonObject:
-    """Return a stage payload."""
+    """Return the JSON for the payload of a provenance stage."""
     return {
         "stage_type": stage.stage_type.label,
         "name": stage.name,
@@ -178,7 +178,7 @@ def stage_view(stage: Stage) -> JsonObject:
 
 
 def proposal_payload_view(payload: RoleProposal) -> JsonObject:
-    """Return a role proposal payload."""
+    """Return the JSON for the payload of a role proposal."""
     return {
         "action": RoleAction(payload.action).label,
         "role": payload.role.label,
@@ -192,7 +192,7 @@ def proposal_payload_view(payload: RoleProposal) -> JsonObject:
 
 
 def payload_view(payload: AnyPayload, tip_height: int = 0) -> JsonObject:
-    """Return any payload; `tip_height` as in `statement_fields`."""
+    """Return the JSON for any statement payload. `tip_height` determines whether a viewer grant has expired."""
     view: Any
     match payload:
         case ImageBatch():

@@ -1,6 +1,7 @@
-"""The trail of an image: from its batch back through clustering, filter, generation and model to the data.
+"""Builds the JSON for an image's provenance, which the API calls its "trail".
 
-Owns the walk over the links between statements. It follows what was signed and judges nothing.
+It follows the signed references from a batch back through clustering, filter, generation and model to the
+training data.
 """
 
 from __future__ import annotations
@@ -32,11 +33,11 @@ ORDER: Final = (
     StageType.PRIVACY.label,
     StageType.DATASET.label,
 )
-"""Steps as they are shown: from the batch back to the data."""
+"""The display order of provenance steps, from the image batch back to the training data."""
 
 
 def trail_view(snapshot: Snapshot, start: bytes) -> JsonObject:
-    """Return the steps that lead to a batch or stage, in the order of `ORDER`.
+    """Return the JSON for the provenance steps that lead to a batch or stage, sorted by `ORDER`.
 
     Raises:
         ApiProblem: 404 `statement-not-found`.
@@ -78,7 +79,7 @@ def _unknown(start: bytes) -> Exception:
 
 
 def _step(snapshot: Snapshot, place: Place, statement: Statement) -> tuple[JsonObject, tuple[bytes, ...]]:
-    """Return one step and the ids of the statements to go on to."""
+    """Return the JSON for one provenance step, and the ids of the statements that are its inputs."""
     entry = snapshot.state.stage(statement.id)
     common: JsonObject = {
         "id": statement.id.hex(),
@@ -104,6 +105,6 @@ def _step(snapshot: Snapshot, place: Place, statement: Statement) -> tuple[JsonO
 
 
 def _remarks_about(snapshot: Snapshot, model: Statement) -> tuple[bytes, ...]:
-    """Return what its author measured of a model, then what others did."""
+    """Return the ids of the stages that report measurements of a model, starting with its author's own."""
     own, others = Mentions(snapshot.chain).measurements(model.id, model.author)
     return tuple(statement.id for _, statement in (*own, *others))

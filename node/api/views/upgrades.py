@@ -1,4 +1,4 @@
-"""Protocol versions as JSON: in force, scheduled, asked for."""
+"""Builds the JSON for the active, scheduled and requested protocol versions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KEY_BYTES = 32
 
 
 def scheduled_view(scheduled: tuple[int, int] | None, versions: Collection[int]) -> JsonObject | None:
-    """Return the version that is scheduled; None when there is none."""
+    """Return the JSON for a scheduled protocol upgrade, given as (version, height), or None if there is none."""
     if scheduled is None:
         return None
     version, height = scheduled
@@ -23,7 +23,7 @@ def scheduled_view(scheduled: tuple[int, int] | None, versions: Collection[int])
 
 
 def live_upgrade(chain: ChainState) -> JsonObject:
-    """Return what the status says of versions; call on the event loop's thread."""
+    """Return the status fields for the active and the scheduled protocol version. Call on the event loop."""
     return {
         "block_version": chain.version,
         "upgrade": scheduled_view(chain.scheduled, chain.versions),
@@ -31,7 +31,7 @@ def live_upgrade(chain: ChainState) -> JsonObject:
 
 
 def upgrades_view(snapshot: Snapshot, versions: Collection[int]) -> JsonObject:
-    """Return versions in force, known here and scheduled, and the requests since the last decision."""
+    """Return the JSON for the active, supported and scheduled protocol versions, and for open upgrade requests."""
     schedule, following = snapshot.state.schedule(), snapshot.height + 1
     standing = set(snapshot.state.administrators())
     prefix = upgrade_prefix(schedule.decisions)

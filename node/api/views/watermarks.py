@@ -1,4 +1,4 @@
-"""The registrations that a watermark names, as JSON."""
+"""Builds the JSON for the registrations that a watermark code refers to."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from .images import claim_view
 
 
 def watermark_view(snapshot: Snapshot, code: bytes) -> JsonObject:
-    """Return every claim that the 8 bytes of a watermark name, oldest first.
+    """Return the JSON for the registrations that an 8-byte watermark code refers to, oldest first.
 
-    `complete` is false where there may be more: in batches whose records were pruned, or beyond the limits.
+    `complete` is false if there may be more, in pruned batches or beyond the limits.
     """
     snapshot.take_time()
     batches = snapshot.commitments.batches_of(snapshot.chain, code)

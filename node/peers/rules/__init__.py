@@ -1,1 +1,1 @@
-"""Rules about peers as machines and pure choices without I/O: address book, bans, eviction, outbound."""
+"""Peer management policies without I/O: the address book, bans, eviction and the choice of outbound peers."""

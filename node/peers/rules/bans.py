@@ -1,9 +1,8 @@
-"""Who is kept out, why and until when; and the offences that lead there: without I/O.
+"""Keeps the ban list and scores peers' misbehaviour, without I/O.
 
-Owns the ban list (node keys and networks, each with a reason and an expiry), the score of offences by node key,
-and the table `OFFENCES` of what each is worth. A node key costs nothing, so an address whose keys were banned
-is *discouraged* for as long: its connections are the first to make room. An address is banned only by the operator:
-many honest nodes may share it.
+Each offence adds points to a node key, as listed in `OFFENCES`, and enough points ban the key. Keys are free
+to create, so the offender's address is also *discouraged* for the same time: its connections are evicted
+first. Only the operator can ban an address or network, because many honest nodes may share one.
 
 Times are Unix milliseconds, since bans outlive the process.
 """
@@ -34,15 +33,15 @@ MAX_ROW_BYTES: Final = 1_024
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Offence:
-    """What one kind of misbehaviour costs."""
+    """The penalty for one kind of misbehaviour: its points, and the length of a resulting ban."""
 
     points: int
-    """At `BAN_SCORE` points within `OFFENCE_SECONDS` the peer is banned."""
+    """Points added to the peer's score. `BAN_SCORE` points within `OFFENCE_SECONDS` lead to a ban."""
     ban_ms: int
 
 
 RULE_BROKEN: Final = Offence(points=BAN_SCORE, ban_ms=BAN_SECONDS * 1_000)
-"""A rule of the chain that is punished (`consensus.base.errors.RULES`): nobody breaks one by accident."""
+"""The penalty for breaking a consensus rule that honest peers never break: an immediate ban."""
 
 _BAD_FRAME: Final = Offence(points=BAN_SCORE, ban_ms=PROTOCOL_BAN_SECONDS * 1_000)
 _UNASKED: Final = Offence(points=BAN_SCORE // 2, ban_ms=PROTOCOL_BAN_SECONDS * 1_000)
@@ -57,12 +56,12 @@ OFFENCES: Final[Mapping[str, Offence]] = MappingProxyType(
         Reason.RATE_LIMIT: _UNASKED,
     }
 )
-"""Faults on the wire; every other reason is a broken rule. The connection ends at the first fault in any case."""
+"""Penalties for wire protocol faults. Other reasons get `RULE_BROKEN`. Any fault also ends the connection."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ban:
-    """Why somebody is kept out, and until when."""
+    """The reason, duration and origin of a ban on a node key, address or network."""
 
     reason: str
     until_ms: int
@@ -70,12 +69,12 @@ class Ban:
     by_operator: bool = False
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Serialise the ban for the store."""
         return pack([self.reason, self.until_ms, self.since_ms, self.by_operator])
 
     @classmethod
     def decode(cls, data: bytes) -> Ban:
-        """Read the stored form; raises DecodeError."""
+        """Deserialise a stored ban. Raises `DecodeError` if it is malformed."""
         reason, until, since, by_operator = as_array(unpack(data, max_bytes=MAX_ROW_BYTES), "ban", 4)
         return cls(
             reason=as_text(reason, "reason", max_bytes=MAX_BAN_REASON_BYTES),
@@ -86,37 +85,36 @@ class Ban:
 
 
 class BanList:
-    """The bans, and the offences that lead to them."""
+    """The current bans, and the misbehaviour scores that lead to bans."""
 
     def __init__(self, *, bans_max: int = MAX_BANS, scored_max: int = MAX_SCORED_PEERS) -> None:
-        """Start empty."""
         self._bans_max = bans_max
         self._scored_max = scored_max
         self._bans: dict[PeerPattern, Ban] = {}
         self._networks: set[PeerPattern] = set()
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
-        """Node key -> when an offence lapses, and its points."""
+        """Each node key's offences, as (expiry time, points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
-        """Host -> until when."""
+        """The time until which each host is discouraged, meaning that it is evicted first."""
 
     def __len__(self) -> int:
-        """Number of bans, those that ended since the last look included."""
+        """Return the number of bans, including expired ones that have not been removed yet."""
         return len(self._bans)
 
     def active(self, now_ms: int) -> dict[PeerPattern, Ban]:
-        """Return the bans in force; those that ended are dropped."""
+        """Remove expired bans, and return those still in force."""
         for pattern in [item for item, ban in self._bans.items() if ban.until_ms <= now_ms]:
             self.unban(pattern)
         return dict(self._bans)
 
     def restore(self, pattern: PeerPattern, ban: Ban) -> None:
-        """Take a ban that was stored."""
+        """Add a ban that was loaded from the store."""
         self._put(pattern, ban)
 
     def ban(
         self, pattern: PeerPattern, reason: str, *, now_ms: int, ban_ms: int, by_operator: bool = False
     ) -> Ban:
-        """Keep a node, an address or a network out for a while; an operator's ban is not shortened by another."""
+        """Ban a node key, address or network for `ban_ms`. An automatic ban never replaces the operator's."""
         known = self._bans.get(pattern)
         ban = Ban(
             reason=_cut(reason),
@@ -130,16 +128,16 @@ class BanList:
         return ban
 
     def unban(self, pattern: PeerPattern) -> bool:
-        """End a ban, and forget what led there; tell whether there was one."""
+        """Lift a ban and reset the key's misbehaviour score. Return whether there was a ban."""
         self._networks.discard(pattern)
         if pattern.node_key is not None:
             self._offences.pop(pattern.node_key, None)
         return self._bans.pop(pattern, None) is not None
 
     def find(self, host: str, node_key: bytes | None, now_ms: int) -> Ban | None:
-        """Return the ban in force that keeps a peer out; `node_key` is None before it is proven.
+        """Return the ban in force against a peer's address or node key, if any.
 
-        `host` is numeric, or empty where only the key is in question.
+        `host` is a numeric address, or empty to check only the key. `node_key` is None before the handshake.
         """
         candidates = [item for item in self._networks if host and item.matches(host)]
         if node_key is not None:
@@ -151,7 +149,7 @@ class BanList:
         return None
 
     def on_offence(self, node_key: bytes, host: str, reason: str, detail: str, now_ms: int) -> Ban | None:
-        """Note that a peer misbehaved; return the ban when that is enough for one."""
+        """Add an offence to a peer's score. If that reaches `BAN_SCORE`, ban the peer and return the ban."""
         offence = OFFENCES.get(reason, RULE_BROKEN)
         lapses = [item for item in self._offences.pop(node_key, []) if item[0] > now_ms]
         lapses.append((now_ms + OFFENCE_SECONDS * 1_000, offence.points))
@@ -166,15 +164,15 @@ class BanList:
         )
 
     def score(self, node_key: bytes, now_ms: int) -> int:
-        """Return the points that count against a peer."""
+        """Return a peer's misbehaviour score: the points of its unexpired offences."""
         return sum(points for lapses, points in self._offences.get(node_key, []) if lapses > now_ms)
 
     def is_discouraged(self, host: str, now_ms: int) -> bool:
-        """Tell whether a peer at this address was banned of late."""
+        """Return whether a peer at this address misbehaved recently, so that its connections are evicted first."""
         return self._discouraged.get(host, 0) > now_ms
 
     def discourage(self, host: str, until_ms: int) -> None:
-        """Let connections from an address be the first to make room for a while."""
+        """Make connections from an address the first to be evicted, until `until_ms`."""
         self._discouraged[host] = max(until_ms, self._discouraged.pop(host, 0))
         while len(self._discouraged) > self._scored_max:
             self._discouraged.popitem(last=False)
@@ -184,7 +182,7 @@ class BanList:
         if pattern.network is not None:
             self._networks.add(pattern)
         while len(self._bans) > self._bans_max:
-            # Those that end first go, and the operator's last.
+            # Evict automatic bans before the operator's, and among them the one that expires first.
             first = min(
                 self._bans, key=lambda item: (self._bans[item].by_operator, self._bans[item].until_ms)
             )
@@ -193,6 +191,6 @@ class BanList:
 
 
 def _cut(text: str) -> str:
-    """Return printable text of at most `MAX_BAN_REASON_BYTES` bytes."""
+    """Replace unprintable characters in a ban reason, and truncate it to `MAX_BAN_REASON_BYTES`."""
     plain = "".join(item if item.isprintable() else "?" for item in text)
     return plain.encode()[:MAX_BAN_REASON_BYTES].decode(errors="ignore")

@@ -1,12 +1,13 @@
-"""The address book: which addresses are known and what became of them, without I/O.
+"""Keeps the known peer addresses and their connection history, like Bitcoin Core's `addrman`, without I/O.
 
-Owns known addresses in two bounded tables: *new* (heard of) and *tried* (once connected to). An address has one
-possible place in each, by a keyed hash of who told of it and of its network group, so that a flood from one
-group fills its share and no more, and nothing that is merely heard of pushes out what works. A newcomer to a taken place of
-the tried table waits until the one that stands there was tested and failed. The addresses that the operator names
-stand outside the tables: they are tried for ever and never dropped.
+Addresses are kept in two bounded tables: *new* (learned from peers) and *tried* (successfully connected to).
+A keyed hash of an address's network group and source gives it one possible slot in each. A flood from one
+group can therefore fill only that group's share, and an untested address never displaces a working one. When
+two addresses collide in the tried table, the occupant is tested first and replaced only if it fails.
 
-Whom to connect to when is `outbound`'s; bans are `bans`'.
+Manual addresses, which the operator adds, need no slot. They are retried forever and never dropped.
+
+`outbound` decides when to connect to which address, and `bans` keeps the bans.
 """
 
 from __future__ import annotations
@@ -21,20 +22,20 @@ from .buckets import Place, PlaceHash, PlaceTable
 from .entry import DEFAULT_POLICY, AddressEntry, Endpoint, PeerPolicy, RandomSource
 
 FAILURE_WEIGHT = 0.66
-"""How much less likely each failure makes a choice."""
+"""Factor by which each failed attempt reduces an address's chance of being chosen for dialing."""
 
 ANSWER_DRAWS = 1_000
-"""Addresses that are looked at for one answer, so that a question costs little whatever the book holds."""
+"""Most addresses examined for one `GetAddresses` reply, which keeps the request cheap for a large book."""
 
 FAILURES_OFFLINE_MAX = 2
-"""Failures that count while this node reaches nobody at all: the fault may be its own."""
+"""Cap on an address's failure count while this node has no connections, since the fault may be local."""
 
 
 class AddressBook:
-    """The addresses of nodes that are known here."""
+    """The peer addresses that this node knows, with their connection history."""
 
     def __init__(self, *, secret: bytes, random: RandomSource, policy: PeerPolicy = DEFAULT_POLICY) -> None:
-        """Start empty; `secret` (32 random bytes) is kept with the book."""
+        """`secret` is 32 random bytes that key the slot hash. It is stored with the book."""
         self.secret = secret
         self.policy = policy
         self._random = random
@@ -43,33 +44,30 @@ class AddressBook:
         self._new = PlaceTable()
         self._tried = PlaceTable()
         self._places: dict[Endpoint, Place] = {}
-        """Where an address stands, in the table that its entry names; manual ones may stand nowhere."""
+        """Each address's bucket and slot in the new or tried table. Manual addresses may have none."""
         self._for_this_run: set[Endpoint] = set()
-        """Manual addresses that come with the configuration, and go with it."""
+        """Manual addresses that come from the configuration, and so are not stored as manual."""
         self._tests: dict[Endpoint, int] = {}
-        """Newcomers to taken places of the tried table, and since when they wait."""
+        """Addresses waiting for an occupied slot in the tried table, each with the time at which it began waiting."""
 
     def __len__(self) -> int:
-        """Number of known addresses."""
         return len(self._entries)
 
     @property
     def counts(self) -> tuple[int, int]:
-        """How many addresses stand in the new and in the tried table."""
+        """The numbers of addresses in the new table and in the tried table."""
         return len(self._new), len(self._tried)
 
     def entries(self) -> tuple[AddressEntry, ...]:
-        """Return all known addresses."""
         return tuple(self._entries.values())
 
     def get(self, endpoint: Endpoint) -> AddressEntry | None:
-        """Return what is known of one address."""
         return self._entries.get(endpoint)
 
-    # What is stored.
+    # Persistence.
 
     def to_store(self) -> tuple[AddressEntry, ...]:
-        """Return the addresses for a later run; those of the configuration are manual only while it names them."""
+        """Return the entries to save. Peers from the configuration are saved without their `manual` flag."""
         kept = []
         for entry in self._entries.values():
             lasting = entry.manual and entry.endpoint not in self._for_this_run
@@ -78,12 +76,12 @@ class AddressBook:
         return tuple(kept)
 
     def restore(self, entries: Iterable[AddressEntry]) -> None:
-        """Take entries that were stored; one whose place is taken, or that nobody can dial, is dropped."""
+        """Load saved entries, dropping non-manual ones whose slot is taken or whose address cannot be dialed."""
         for entry in entries:
             if entry.endpoint in self._entries:
                 continue
             numeric = canonical_host(entry.host) == entry.host and entry.port
-            stood = entry.tried or entry.source_group  # else it was merely named by the operator
+            stood = entry.tried or entry.source_group  # otherwise it was manual only, without a slot
             table, place = (self._tried if entry.tried else self._new), self._place(entry)
             if numeric and stood and table.at(place) is None:
                 self._entries[entry.endpoint] = entry
@@ -91,21 +89,21 @@ class AddressBook:
             elif entry.manual:
                 self._entries[entry.endpoint] = replace(entry, tried=False, source_group="")
 
-    # The operator's peers.
+    # Manual peers.
 
     def manual(self) -> tuple[AddressEntry, ...]:
-        """Return the addresses that the operator named."""
+        """Return the addresses that the operator added manually."""
         return tuple(entry for entry in self._entries.values() if entry.manual)
 
     def is_manual(self, endpoint: Endpoint) -> bool:
-        """Tell whether the operator named an address."""
+        """Return whether the operator added this address manually."""
         entry = self._entries.get(endpoint)
         return entry is not None and entry.manual
 
     def add_manual(self, host: str, port: int, *, lasting: bool = True) -> bool:
-        """Take an address that the operator named; tell whether it is new as such.
+        """Mark an address as a manual peer, and return whether it was not one before.
 
-        One that is not `lasting` comes from the configuration: a later run without it forgets it.
+        Pass `lasting=False` for a peer from the configuration, so that the mark is not saved.
         """
         endpoint = (host, port)
         known = self._entries.get(endpoint, AddressEntry(host=host, port=port))
@@ -117,7 +115,7 @@ class AddressBook:
         return not known.manual
 
     def remove_manual(self, host: str, port: int) -> bool:
-        """Forget that the operator named an address; tell whether it was so."""
+        """Remove an address from the manual peers, and return whether it was one."""
         entry = self._entries.get((host, port))
         if entry is None or not entry.manual:
             return False
@@ -128,12 +126,12 @@ class AddressBook:
             del self._entries[entry.endpoint]
         return True
 
-    # What peers tell.
+    # Address gossip.
 
     def add_heard(
         self, addresses: Iterable[Address], *, source_host: str, now_ms: int
     ) -> tuple[Address, ...]:
-        """Take addresses from a peer; return those that were new and found a place."""
+        """Add addresses received from a peer, and return those that were new and got a slot."""
         group = network_group(source_host)
         added = []
         for item in list(addresses)[:MAX_ADDRESSES]:
@@ -151,7 +149,7 @@ class AddressBook:
     def _hear(self, entry: AddressEntry, now_ms: int) -> bool:
         known = self._entries.get(entry.endpoint)
         if known is not None:
-            if not known.tried:  # of those that work, this node knows better
+            if not known.tried:  # for tried addresses, trust only this node's own observations
                 seen = max(known.last_seen_ms, entry.last_seen_ms)
                 self._entries[entry.endpoint] = replace(known, last_seen_ms=seen)
             return False
@@ -168,7 +166,7 @@ class AddressBook:
         return True
 
     def answer(self, asker_host: str, now_ms: int) -> tuple[Address, ...]:
-        """Return a random part of the addresses that do not fail, of those that the asker may be told."""
+        """Return a random sample of good addresses for a `GetAddresses` reply, limited to those the asker can reach."""
         policy, left = self.policy, list(self._places)
         count = min(max(int(len(left) * policy.answer_share), policy.answer_floor), policy.answer_size)
         chosen: list[Address] = []
@@ -183,35 +181,35 @@ class AddressBook:
                 chosen.append(Address(host=entry.host, port=entry.port, last_seen_ms=entry.last_seen_ms))
         return tuple(chosen)
 
-    # What became of a try.
+    # Results of connection attempts.
 
     def on_tried(self, host: str, port: int, now_ms: int) -> None:
-        """Note the start of a connection attempt."""
+        """Record the start of a connection attempt."""
         self._change(host, port, lambda entry: replace(entry, last_try_ms=now_ms))
 
     def on_success(self, host: str, port: int, now_ms: int) -> None:
-        """Note a proven connection: the address moves to the tried table, or waits for a place there."""
+        """Record a successful handshake: move the address to the tried table, or queue it for an occupied slot."""
         self.on_alive(host, port, now_ms)
         entry = self._entries.get((host, port))
         if entry is not None and not entry.tried and canonical_host(host) == host and port:
             self._promote(entry, now_ms)
 
     def on_alive(self, host: str, port: int, now_ms: int) -> None:
-        """Note that a connection to an address still holds."""
+        """Record that the connection to an address is working, and reset its failure count."""
         self._change(
             host, port, lambda entry: replace(entry, last_seen_ms=now_ms, last_success_ms=now_ms, failures=0)
         )
 
     def failures(self, host: str, port: int) -> int:
-        """Return how many tries of an address failed in a row."""
+        """Return the number of consecutive failed attempts to connect to an address."""
         entry = self._entries.get((host, port))
         return 0 if entry is None else entry.failures
 
     def on_failure(self, host: str, port: int, *, before: int | None = None, is_online: bool = True) -> None:
-        """Note a failed attempt.
+        """Record a failed connection attempt.
 
-        `before` is the number of failures before a connection that was made but did not last. A node that is not
-        `is_online` (connected to anybody) learns little about others from its failures.
+        For a connection that succeeded but ended quickly, `before` is the failure count that the success
+        reset. `is_online=False` means that this node has no connections at all, which caps the count.
         """
 
         def fail(entry: AddressEntry) -> AddressEntry:
@@ -222,19 +220,19 @@ class AddressBook:
         self._change(host, port, fail)
 
     def forget(self, host: str, port: int) -> None:
-        """Drop an address, for instance this node's own; one that the operator named only loses its place."""
+        """Remove an address from the book. A manual address only loses its table slot."""
         entry = self._entries.get((host, port))
         if entry is None:
             return
         self._leave(entry)
         self._tests.pop(entry.endpoint, None)
-        if entry.manual:  # without a source it gets no place at the next start either
+        if entry.manual:  # clearing its source keeps it out of the tables after a restart too
             self._entries[entry.endpoint] = replace(entry, tried=False, source_group="")
         else:
             del self._entries[entry.endpoint]
 
     def drop_terrible(self, now_ms: int) -> int:
-        """Drop addresses that are not worth a place; return how many."""
+        """Remove the non-manual addresses that are stale or keep failing, and return their number."""
         terrible = [
             entry.endpoint
             for entry in self._entries.values()
@@ -244,10 +242,10 @@ class AddressBook:
             self.forget(*endpoint)
         return len(terrible)
 
-    # Tests before a tried address loses its place.
+    # Collisions in the tried table.
 
     def to_test(self, exclude: Collection[Endpoint], now_ms: int) -> AddressEntry | None:
-        """Return a tried address that stands in a newcomer's way and is to be tested now."""
+        """Return a tried address that is due for a test connection because another address wants its slot."""
         self._decide_tests(now_ms)
         for newcomer in self._tests:
             standing = self._in_the_way(newcomer)
@@ -267,7 +265,7 @@ class AddressBook:
                 del self._tests[newcomer]
                 self._promote(entry, now_ms)
             elif standing.last_success_ms and now_ms - standing.last_success_ms < policy.replace_ms:
-                del self._tests[newcomer]  # it works: the newcomer stays in the new table
+                del self._tests[newcomer]  # the occupant works, so the newcomer stays in the new table
             elif (
                 standing.last_try_ms > since_ms and now_ms - standing.last_try_ms > policy.test_ms
             ) or now_ms - since_ms > policy.test_window_ms:
@@ -279,7 +277,7 @@ class AddressBook:
         return None if found is None else self._entries[found]
 
     def _replace(self, standing: AddressEntry, newcomer: AddressEntry) -> None:
-        """Give a place of the tried table to a newcomer; what stood there goes back to the new table."""
+        """Give a tried-table slot to `newcomer`, and move its previous occupant back to the new table."""
         del self._tests[newcomer.endpoint]
         self._leave(standing)
         source = standing.source_group or network_group(standing.host)
@@ -304,10 +302,10 @@ class AddressBook:
         self._entries[entry.endpoint] = moved
         self._stand(moved, self._hash.tried_place(moved))
 
-    # Choices.
+    # Choosing an address to dial.
 
     def due_manual(self, exclude: Collection[Endpoint], now_ms: int) -> AddressEntry | None:
-        """Return the operator's address to try next."""
+        """Return the manual address to dial next, or None if none is due."""
         ready = [
             entry
             for entry in self._entries.values()
@@ -318,9 +316,10 @@ class AddressBook:
     def pick(
         self, suits: Callable[[AddressEntry], bool], now_ms: int, *, new_only: bool = False
     ) -> AddressEntry | None:
-        """Return a random address that suits and is due, from either table with equal chance.
+        """Return a random address that is due for an attempt and passes `suits`, or None if none is found.
 
-        Every bucket is as likely as another, whatever stands in it; failures make an address less likely.
+        Both tables are equally likely, as are the non-empty buckets of a table. Failures make an address less
+        likely.
         """
         patience = 1.0
         for _ in range(self.policy.draws):
@@ -336,7 +335,7 @@ class AddressBook:
             patience *= 1.2
         return None
 
-    # Inside.
+    # Helpers.
 
     def _change(self, host: str, port: int, change: Callable[[AddressEntry], AddressEntry]) -> None:
         entry = self._entries.get((host, port))

@@ -1,7 +1,7 @@
-"""What the clocks of peers say about this node's clock: without I/O.
+"""Detects a wrong local clock by comparing it with the clocks of outbound peers.
 
-Owns a few time differences, one for each peer that this node chose to connect to: whoever connects by himself is not
-asked, since he could come often. This node's time is never changed by them; the operator is told.
+Inbound peers are ignored, because one host could reconnect to skew the median. The node only warns the
+operator; it never adjusts its time.
 """
 
 from __future__ import annotations
@@ -10,35 +10,35 @@ from collections import OrderedDict
 from statistics import median
 
 CLOCK_PEERS_MIN = 3
-"""Peers that must have told their time before anything is concluded."""
+"""Minimum number of peers that must report their time before the local clock is judged."""
 
 CLOCK_PEERS_MAX = 32
-"""Peers whose time is remembered, the latest."""
+"""Number of most recent peers whose clock offsets are kept."""
 
 
 class ClockOffsets:
-    """Differences to the clocks of peers, in milliseconds; positive when theirs are ahead."""
+    """The offsets of peers' clocks from the local clock, in milliseconds; positive if a peer's is ahead."""
 
     def __init__(self, warn_ms: int) -> None:
-        """`warn_ms`: a median difference from which on the operator is told."""
+        """`warn_ms` is the median offset above which `warning` returns a message."""
         self._warn_ms = warn_ms
         self._offsets: OrderedDict[bytes, int] = OrderedDict()
 
     def add(self, node_key: bytes, their_ms: int, now_ms: int) -> None:
-        """Take what a peer said was the time when it arrived here."""
+        """Record the time that a peer reported, `their_ms`, which was received at local time `now_ms`."""
         self._offsets.pop(node_key, None)
         self._offsets[node_key] = their_ms - now_ms
         while len(self._offsets) > CLOCK_PEERS_MAX:
             self._offsets.popitem(last=False)
 
     def median_ms(self, at_least: int = CLOCK_PEERS_MIN) -> int | None:
-        """Return the median difference; None while fewer peers than that said theirs."""
+        """Return the median clock offset, or None if fewer than `at_least` peers have reported their time."""
         if len(self._offsets) < max(at_least, 1):
             return None
         return int(median(self._offsets.values()))
 
     def warning(self) -> str | None:
-        """Return what to tell the operator, if this node's clock seems wrong."""
+        """Return a warning for the operator if this node's clock seems wrong, and otherwise None."""
         offset = self.median_ms()
         if offset is None or abs(offset) <= self._warn_ms:
             return None

@@ -1,7 +1,7 @@
-"""What became of peers: plain counters since the node started.
+"""Counters of peer offences, bans, evictions and feeler connections, which the HTTP API publishes as metrics.
 
-Owns the numbers and their meaning; the door, the hub and the dialer count, the API publishes. Reasons are codes of this
-node (rules of the chain, `wire.faults.Reason`), never a peer's own words, so there are few of them.
+Reasons are this node's own codes (consensus rules and `wire.faults.Reason`), never text from a peer, so the
+number of labels stays small.
 """
 
 from __future__ import annotations
@@ -11,19 +11,19 @@ from dataclasses import dataclass, field
 from typing import Final
 
 BY_OPERATOR: Final = "operator"
-"""Reason of the bans that the operator made."""
+"""The reason under which bans made by the operator are counted."""
 
 
 @dataclass(slots=True, kw_only=True)
 class PeerCounts:
-    """Counts what became of peers since the node started."""
+    """Counters of peer offences, bans, evictions and feeler connections since the node started."""
 
     offences: Counter[str] = field(default_factory=Counter)
-    """By reason; those of named peers, who are never banned, among them."""
+    """Number of offences by reason, including those of manual peers, which are never banned."""
     bans: Counter[str] = field(default_factory=Counter)
-    """Made, by reason."""
+    """Number of bans imposed, by reason."""
     evictions: int = 0
-    """Inbound connections that made room for another one."""
+    """Number of inbound connections closed to admit a new peer."""
     feelers_worked: int = 0
-    """Short connections to see whether an address works, that came about."""
+    """Number of successful feelers: short connections that test whether an address is reachable."""
     feelers_failed: int = 0

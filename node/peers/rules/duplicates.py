@@ -1,41 +1,44 @@
-"""Two connections between the same two nodes, without I/O: which one stays, and when there are too many of them."""
+"""Chooses between two connections to the same node, and detects when another node is using this node's key."""
 
 from __future__ import annotations
 
 from collections import deque
 
 CROSSING_SECONDS = 5.0
-"""Time within which both ends see two connections that cross. Beyond it they may not agree which one is newer, end both,
-and connect again."""
+"""Two connections that nodes open to each other within this time count as simultaneous.
+
+With a longer gap, the two ends may disagree about which is newer, close both, and reconnect.
+"""
 
 REPLACED_MANY = 3
 REPLACED_SECONDS = 120.0
-"""So many connections to one peer within this time do not end for another one by chance."""
+"""If one peer replaces `REPLACED_MANY` of this node's connections within this time, a cloned key is suspected."""
 REPLACED_KEPT = 64
 SAY_SECONDS = 600.0
-"""The operator is told this often."""
+"""Minimum interval between log warnings about a cloned node key."""
 
 
 def newer_stays(*, older_seconds: float, same_way: bool, opener: bytes, other: bytes) -> bool:
-    """Tell whether a new connection replaces one that has been open for `older_seconds`.
+    """Return whether a new connection replaces one to the same node that has been open for `older_seconds`.
 
-    It does: who opened it may have lost the older one long before the other end hears of it. But of two that
-    crossed each other, opened by both ends at about the same time, the one that the smaller key opened stays.
-    `same_way`: one node opened both; `opener` is the key of the node that opened the new one, `other` the other's.
+    It normally does, because the node that opened it may have lost the older one. If both nodes dialed each
+    other at about the same time, the connection opened by the smaller key is kept.
+
+    `same_way` means that one node opened both. `opener` is the key of the node that opened the new
+    connection, and `other` is the key at its other end.
     """
     return older_seconds > CROSSING_SECONDS or same_way or opener < other
 
 
 class CloneWatch:
-    """Notices that another node has this node's key: peers then let each of the two go for the other, again and again."""
+    """Detects that another node uses this node's key, which makes peers keep swapping one for the other."""
 
     def __init__(self) -> None:
-        """Start with nothing noticed."""
         self._replaced: deque[tuple[bytes, float]] = deque(maxlen=REPLACED_KEPT)
         self._said_at: float | None = None
 
     def on_replaced(self, peer: bytes, now: float) -> str | None:
-        """Take that a peer ended a connection for another one; return what to tell the operator, if it is time to."""
+        """Record that a peer closed this node's connection as a duplicate. Return a warning to log, if one is due."""
         self._replaced.append((peer, now))
         times = sum(key == peer and now - at <= REPLACED_SECONDS for key, at in self._replaced)
         if times < REPLACED_MANY or (self._said_at is not None and now - self._said_at < SAY_SECONDS):

@@ -1,7 +1,6 @@
-"""One address that a peer may be reached at, and what happened when it was tried.
+"""Defines an address book entry, its stored form, and the limits that decide when it is retried or dropped.
 
-Owns the value, its stored form, and the judgement whether an address is still worth its place. Times are Unix
-milliseconds, since the address book outlives the process.
+Times are Unix milliseconds, since the address book outlives the process.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from ...wire.limits import (
 MAX_ENTRY_BYTES: Final = 1_024
 
 Endpoint = tuple[str, int]
-"""Host and port."""
+"""A peer's network address, as (host, port)."""
 
 
 class RandomSource(Protocol):
-    """What the address book needs of `random.Random`; the operating system's in a node, a seeded one in tests."""
+    """The part of `random.Random` that the address book uses. Nodes pass `SystemRandom`; tests pass a seeded one."""
 
     def random(self) -> float:
         """Return a number from 0 up to, but not including, 1."""
@@ -44,45 +43,45 @@ class RandomSource(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerPolicy:
-    """Limits of the address book; times in milliseconds."""
+    """Table sizes, retry delays and expiry limits of the address book. Times are in milliseconds."""
 
     new_buckets: int = NEW_ADDRESS_BUCKETS
     source_buckets: int = ADDRESS_SOURCE_BUCKETS
-    """New buckets that addresses from one source group can reach."""
+    """Number of new-table buckets that addresses learned from one network group can occupy."""
     tried_buckets: int = ADDRESS_TRIED_BUCKETS
     group_buckets: int = ADDRESS_TRIED_GROUP_BUCKETS
-    """Tried buckets that addresses of one network group can reach."""
+    """Number of tried-table buckets that addresses in one network group can occupy."""
     slots: int = ADDRESS_SLOTS
     manual: int = MAX_MANUAL_PEERS
     first_backoff_ms: int = 1_000
     max_backoff_ms: int = 600_000
     manual_backoff_ms: int = 5_000
-    """Longest wait between two tries of an address that the operator named."""
+    """Longest delay between attempts to connect to a manually added peer."""
     horizon_ms: int = ADDRESS_HORIZON_SECONDS * 1_000
-    """An address that nobody saw for so long is dropped."""
+    """An address that has not been seen for this long is dropped."""
     retries: int = 3
     """Failures after which an address that never worked is dropped."""
     failures: int = 10
-    """Failures after which an address that worked once is dropped, if it did not work for a week."""
+    """Failures after which an address that once worked is dropped, if it has not worked for `failing_ms`."""
     failing_ms: int = 7 * 86_400_000
     hearsay_ms: int = 7_200_000
-    """Taken off what a peer says about when it saw somebody else."""
+    """Penalty subtracted from the last-seen time that a peer reports for another node's address."""
     tests: int = MAX_TRIED_TESTS
-    """Tried addresses that are tested at a time before they lose their place."""
+    """Most tried-table slot collisions that may be waiting for a test connection."""
     replace_ms: int = 4 * 3_600_000
-    """A tried address that worked within this time keeps its place without a test."""
+    """A tried address that worked within this time keeps its slot in a collision without being tested."""
     test_ms: int = 60_000
-    """How long a test of a tried address may take."""
+    """Time allowed for the test connection to a tried address whose slot is contested."""
     test_window_ms: int = 40 * 60_000
-    """A test that never came about is decided for the newcomer after this time."""
+    """If a contested tried address has not been tested within this time, the newcomer gets its slot."""
     answer_size: int = ADDRESSES_ANSWERED
-    """Addresses handed out per request."""
+    """Most addresses in one reply to `GetAddresses`."""
     answer_share: float = ADDRESSES_ANSWERED_SHARE
-    """Largest share of the book that is handed out per request."""
+    """Largest fraction of the address book revealed in one reply to `GetAddresses`."""
     answer_floor: int = 16
-    """Handed out whatever the share, so that a small network finds itself."""
+    """Number of addresses that a reply may contain despite `answer_share`, so that small networks can connect."""
     draws: int = 50
-    """Random places that are looked at per choice."""
+    """Most random slots examined when choosing an address to dial."""
 
 
 DEFAULT_POLICY: Final = PeerPolicy()
@@ -90,7 +89,7 @@ DEFAULT_POLICY: Final = PeerPolicy()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddressEntry:
-    """What is known of one address."""
+    """A peer address with its connection history."""
 
     host: str
     port: int
@@ -98,20 +97,19 @@ class AddressEntry:
     last_try_ms: int = 0
     last_success_ms: int = 0
     failures: int = 0
-    """Tries that failed since the last one that did not."""
+    """Number of consecutive failed connection attempts."""
     manual: bool = False
-    """Whether the operator named it."""
+    """Whether the operator added this address manually."""
     tried: bool = False
-    """Whether it once worked, and has its place among those."""
+    """Whether the address is in the tried table, which holds addresses that have been connected to."""
     source_group: str = ""
 
     @property
     def endpoint(self) -> Endpoint:
-        """Host and port."""
         return self.host, self.port
 
     def is_terrible(self, now_ms: int, policy: PeerPolicy) -> bool:
-        """Tell whether the address is not worth a place: stale, never any good, or failing for long."""
+        """Return whether the address should be dropped: not seen for long, never reachable, or failing for long."""
         if now_ms - self.last_seen_ms > policy.horizon_ms:
             return True
         if not self.last_success_ms:
@@ -119,20 +117,20 @@ class AddressEntry:
         return self.failures >= policy.failures and now_ms - self.last_success_ms > policy.failing_ms
 
     def due_ms(self, policy: PeerPolicy) -> int:
-        """Return when the address may be tried again; the wait doubles with each failure."""
+        """Return the time at which the address may be dialed again. The delay doubles with each failure."""
         if not self.last_try_ms or not self.failures:
             return self.last_try_ms
         ceiling = policy.manual_backoff_ms if self.manual else policy.max_backoff_ms
         return self.last_try_ms + min(policy.first_backoff_ms << min(self.failures, 20), ceiling)
 
     def encode(self) -> bytes:
-        """Return the stored form."""
+        """Serialise the entry for the store."""
         numbers = [self.last_seen_ms, self.last_try_ms, self.last_success_ms, self.failures]
         return pack([self.host, self.port, numbers, self.manual, self.tried, self.source_group])
 
     @classmethod
     def decode(cls, data: bytes) -> AddressEntry:
-        """Read the stored form; raises DecodeError."""
+        """Deserialise a stored entry. Raises `DecodeError` if it is malformed."""
         host, port, numbers, manual, tried, group = as_array(
             unpack(data, max_bytes=MAX_ENTRY_BYTES), "address", 6
         )

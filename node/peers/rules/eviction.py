@@ -1,11 +1,11 @@
-"""Whose inbound connection makes room for a newcomer when all places are taken: a pure choice.
+"""Chooses which inbound connection to evict when all inbound slots are taken.
 
-Owns what protects a connection. Each protection asks for something that an attacker cannot have in bulk: addresses
-of many network groups, a short way to this node, blocks or statements that were new here, a long time. What is
-left when these are set aside is a crowd; of it, the youngest connection of the largest network group goes.
+Peers are protected for qualities that an attacker cannot fake in bulk: diverse network groups, low latency,
+delivering new blocks or statements, and long uptime. Of the rest, the youngest connection in the largest
+network group is evicted.
 
-The steps and their order are those of Bitcoin Core's `SelectNodeToEvict`; the numbers are shares of the places, so
-that a node with few places can make room as well.
+The steps and their order are those of Bitcoin Core's `SelectNodeToEvict`. The protected numbers are fractions
+of the slots, so that a node with few slots can still evict.
 """
 
 from __future__ import annotations
@@ -27,32 +27,32 @@ from ...wire.limits import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InboundPeer:
-    """What speaks for and against one inbound connection. Times are monotonic seconds, 0: never."""
+    """The facts about an inbound connection that decide its eviction. Times are monotonic seconds; 0 means never."""
 
     id: PeerId
     group: str
     since: float
     ping_seconds: float | None = None
-    """The shortest round trip that was seen."""
+    """The shortest round-trip time measured to this peer, if any."""
     last_block: float = 0.0
-    """When it last brought a block that was new here and valid."""
+    """Time at which the peer last delivered a new, valid block."""
     last_statement: float = 0.0
     is_discouraged: bool = False
-    """Whether its address misbehaved before: such go first."""
+    """Whether the peer's address misbehaved recently. Such peers are evicted first."""
     is_protected: bool = False
-    """Whether the operator named it, or allows it: such never go."""
+    """Whether the peer was added manually or is on the allow list. Such peers are never evicted."""
 
 
 def choose_to_evict(peers: Sequence[InboundPeer], secret: bytes) -> PeerId | None:
-    """Return who makes room; None when everybody is protected.
+    """Return the inbound peer to evict, or None if all are protected.
 
-    `secret`: 32 bytes of the node's own, so that nobody can choose network groups that are protected.
+    `secret` is 32 private bytes that keep an attacker from predicting which network groups are protected.
     """
     left = [peer for peer in peers if not peer.is_protected]
     places = len(left)
 
     def protect(share: float, demerit: Callable[[InboundPeer], float | None]) -> None:
-        """Set the best few aside; `demerit` is lowest for the best, None for who has no merit of the kind."""
+        """Protect the `share` of peers with the lowest `demerit`, skipping those for which it is None."""
         ranked = [(worth, peer.id) for peer in left if (worth := demerit(peer)) is not None]
         best = {peer_id for _, peer_id in sorted(ranked)[: max(1, int(places * share))]}
         left[:] = [peer for peer in left if peer.id not in best]

@@ -1,7 +1,7 @@
-"""How many addresses a peer may tell, and to whom a new one is passed on: without I/O.
+"""Rate-limits the addresses that each peer sends, and chooses the peers to which a new address is forwarded.
 
-Owns an allowance for each peer: a slow trickle, and what it was asked for. Addresses beyond it are read and
-passed over, which costs an honest peer nothing and a flooding one everything.
+A peer's allowance refills slowly, and grows by one full reply when this node asks it for addresses. Addresses
+beyond the allowance are ignored, which stops flooding without affecting honest peers.
 """
 
 from __future__ import annotations
@@ -15,26 +15,26 @@ from ...wire.limits import ADDRESS_RELAY_PEERS, ADDRESSES_PER_SECOND, MAX_ADDRES
 from ...wire.messages import Address
 
 RELAY_TURN_MS = 86_400_000
-"""How long an address goes to the same peers, so that repeating it does not spread it further."""
+"""Period during which an address is forwarded to the same peers, so that repeating it spreads it no further."""
 
 RELAY_FRESH_MS = 600_000
-"""An address that was last seen longer ago is not passed on unasked."""
+"""An address last seen longer ago than this is not forwarded to other peers."""
 
 
 class AddressAllowance:
-    """What one peer may still tell. `now`: monotonic seconds."""
+    """A token bucket that limits how many addresses are accepted from one peer. `now` is in monotonic seconds."""
 
     def __init__(self, now: float) -> None:
-        """One address at once: its own."""
+        """Start with one token, so that the peer can advertise its own address."""
         self._tokens = 1.0
         self._filled_at = now
 
     def on_asked(self) -> None:
-        """The peer was asked for addresses: one full answer is welcome."""
+        """Allow one full reply of addresses, because this node has sent the peer `GetAddresses`."""
         self._tokens += MAX_ADDRESSES
 
     def take(self, addresses: Sequence[Address], now: float) -> Sequence[Address]:
-        """Return those that count; the trickle fills up to one full answer."""
+        """Return as many of the addresses as the peer's allowance covers. It refills up to one full reply."""
         gained = max(0.0, now - self._filled_at) * ADDRESSES_PER_SECOND
         self._tokens = max(self._tokens, min(self._tokens + gained, float(MAX_ADDRESSES)))
         self._filled_at = max(now, self._filled_at)
@@ -46,7 +46,7 @@ class AddressAllowance:
 def relay_targets(
     address: Address, peers: Collection[PeerId], secret: bytes, now_ms: int
 ) -> tuple[PeerId, ...]:
-    """Return the few peers that hear of a new address from this node, the same ones for a day."""
+    """Return the few peers to forward a new address to. The choice for an address is stable for a day."""
     if now_ms - address.last_seen_ms > RELAY_FRESH_MS:
         return ()
     turn = now_ms // RELAY_TURN_MS

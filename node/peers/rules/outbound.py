@@ -1,10 +1,11 @@
-"""Which address to dial next, and why: without I/O.
+"""Chooses the next address to dial, without I/O.
 
-Owns the order (the operator's peers, then anchors, then addresses of the book), the limit on connections that the node
-seeks itself, their spread over network groups, and feelers: short connections that find out whether an address
-works, for the tried table. Two connections carry blocks and headers alone: since nothing of the network's shape can be
-learnt over them, nobody can find out which they are and cut them. They are the anchors of the next run, so that whoever
-fills the address book of a node cannot cut it off by making it start again.
+Manual peers come first, then anchors, then addresses from the address book, spread over network groups. Once
+the outbound slots are full, occasional *feeler* connections test whether other addresses work.
+
+Two connections relay only blocks and headers. They leak nothing about the network's topology, so an attacker
+cannot find and cut them. They become the *anchors* that the node redials after a restart, so that poisoning
+its address book and forcing a restart does not isolate it.
 """
 
 from __future__ import annotations
@@ -22,17 +23,17 @@ from .entry import AddressEntry, Endpoint, RandomSource
 
 
 class DialKind(StrEnum):
-    """Why an address is dialed."""
+    """The purpose of an outbound connection."""
 
     MANUAL = "manual"
-    """The operator named it."""
+    """A connection to a peer that the operator added manually."""
     ANCHOR = "anchor"
-    """It was a peer for blocks alone when the node was last stopped, and is one again."""
+    """A reconnection to a peer that was a block-relay peer when the node last shut down."""
     OUTBOUND = "outbound"
     BLOCK_RELAY = "block-relay"
-    """For blocks and headers: no statements and no addresses."""
+    """A connection that relays blocks and headers, but no statements or addresses."""
     FEELER = "feeler"
-    """To see whether it works; the connection is closed at once."""
+    """A short connection that only tests whether an address is reachable."""
 
     @property
     def is_block_relay(self) -> bool:
@@ -42,7 +43,7 @@ class DialKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dial:
-    """An address to connect to."""
+    """An address to connect to, and the purpose of the connection."""
 
     endpoint: Endpoint
     kind: DialKind
@@ -50,19 +51,19 @@ class Dial:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboundPolicy:
-    """Limits of the connections that the node seeks itself."""
+    """Limits on the outbound connections that the node chooses automatically."""
 
     connections: int = MAX_OUTBOUND
-    """For everything."""
+    """Number of full-relay outbound connections, which carry blocks, statements and addresses."""
     block_relay: int = MAX_BLOCK_RELAY
-    """Beside these, for blocks alone."""
+    """Number of additional outbound connections that relay only blocks."""
     per_group: int = OUTBOUND_PER_GROUP
-    """Connections to addresses of one public network group."""
+    """Most outbound connections into one public network group."""
     attempts: int = 4
-    """Attempts at a time."""
+    """Most automatic connection attempts in progress at one time."""
     feeler_ms: int = FEELER_SECONDS * 1_000
     named_only: bool = False
-    """Whether nobody but the operator's peers is dialed."""
+    """Whether to dial only the peers that the operator added manually."""
     anchors: int = MAX_ANCHORS
 
 
@@ -74,9 +75,9 @@ class Outbound:
     kind: DialKind
     connected: bool = True
     since: float = 0.0
-    """Monotonic seconds."""
+    """Time at which the connection was established, in monotonic seconds."""
     last_block: float = 0.0
-    """When it last brought a block that was new; monotonic seconds, 0: never."""
+    """Monotonic time at which the peer last delivered a new block, or 0 if never."""
 
 
 class OutboundPlan:
@@ -89,7 +90,7 @@ class OutboundPlan:
         policy: OutboundPolicy,
         anchors: Iterable[Endpoint] = (),
     ) -> None:
-        """`anchors`: those of the last run, tried first and once."""
+        """`anchors` are the block-relay peers of the last run. Each is tried once, before other addresses."""
         self._book = book
         self._random = random
         self._policy = policy
@@ -97,9 +98,9 @@ class OutboundPlan:
         self._feeler_at_ms: int | None = None
 
     def next(self, outbound: Sequence[Outbound], exclude: Collection[Endpoint], now_ms: int) -> Dial | None:
-        """Return what to dial now, beside the connections and attempts under way; None when nothing is.
+        """Return the next address to dial, given the current connections and attempts, or None if there is none.
 
-        `exclude`: addresses that are connected in some other way, or this node's own.
+        `exclude` lists addresses that are already connected in another way or that belong to this node.
         """
         taken = {item.endpoint for item in outbound} | set(exclude)
         named = self._book.due_manual(taken, now_ms)
@@ -129,7 +130,7 @@ class OutboundPlan:
     def _outbound(
         self, kind: DialKind, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int
     ) -> Dial | None:
-        """Choose an address of a group without a connection; of another one when there seems to be none."""
+        """Choose an address in a network group with no connection yet, or failing that, one below the group limit."""
         sought = [item for item in outbound if item.kind not in {DialKind.MANUAL, DialKind.FEELER}]
         groups = Counter(network_group(host) for host, _ in (item.endpoint for item in sought))
 
@@ -145,7 +146,7 @@ class OutboundPlan:
         return None if entry is None else Dial(endpoint=entry.endpoint, kind=kind)
 
     def _feeler(self, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int) -> Dial | None:
-        """Once in a while, when all places are filled: test a tried address, or try a new one."""
+        """Return a feeler connection if one is due: to a tried address whose slot is contested, or to a new address."""
         if self._feeler_at_ms is None:
             self._feeler_at_ms = self._later(now_ms)
         if now_ms < self._feeler_at_ms or any(item.kind is DialKind.FEELER for item in outbound):
@@ -157,11 +158,11 @@ class OutboundPlan:
         return None if entry is None else Dial(endpoint=entry.endpoint, kind=DialKind.FEELER)
 
     def _later(self, now_ms: int) -> int:
-        """Return a time that an onlooker cannot foretell, half to one and a half intervals ahead."""
+        """Return the time of the next feeler, randomised to 0.5 to 1.5 intervals so that it cannot be predicted."""
         return now_ms + self._policy.feeler_ms // 2 + self._random.randrange(self._policy.feeler_ms)
 
     def anchors(self, outbound: Iterable[Outbound]) -> tuple[Endpoint, ...]:
-        """Return the connections for blocks alone to have again after a restart: useful ones first, then long ones."""
+        """Return the block-relay peers to redial after a restart: those that delivered blocks first, then by age."""
         kept = [item for item in outbound if item.connected and item.kind.is_block_relay]
         kept.sort(key=lambda item: (not item.last_block, item.since, item.endpoint))
         return tuple(item.endpoint for item in kept[: self._policy.anchors])
