@@ -1,9 +1,10 @@
-"""The state transition: what the statements of a block do to the chain state.
+"""The state transition: how the statements of a block change the chain state.
 
-Owns the effect of every kind but those on roles (:mod:`.role_changes`), and the rules that need the
-state. Authority for block h is read from the parent's state alone, so a grant acts from the next block;
-sequences, references and approvals are read as earlier statements of the same block left them. Nothing
-is stored here: the caller gets a :class:`~facechain.consensus.base.kv.Delta` and the state root.
+This module checks the rules that need the state and applies every kind of statement, except role changes,
+which are in :mod:`.role_changes`. Permissions are read from the parent block's state, so a granted role takes
+effect in the next block. Sequence numbers, references and approvals include the effects of earlier statements
+in the same block. Nothing is stored here: the caller gets a :class:`~facechain.consensus.base.kv.Delta` and
+the state root.
 
 Source: ``docs/protocol.md``, section "State transition".
 """
@@ -49,19 +50,19 @@ if TYPE_CHECKING:
 
 
 UPGRADE_NOTICE_DAYS = 1
-"""At least so far ahead a version is scheduled: operators need time to install it, and others to take it back."""
+"""Minimum notice for a protocol upgrade, so that operators can install it and administrators can cancel it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Checked:
-    """A statement that passed every rule that needs no state, with its decoded payload."""
+    """A statement that passed all stateless checks, together with its decoded payload."""
 
     statement: Statement
     payload: AnyPayload
 
 
 class Transition(RoleChanges):
-    """The change that block ``height`` makes to its parent's state, statement by statement."""
+    """Applies the statements of one block, one at a time, on top of the parent block's state."""
 
     def __init__(
         self,
@@ -73,10 +74,11 @@ class Transition(RoleChanges):
         sealer: bytes | None = None,
         records: RunSource | None = None,
     ) -> None:
-        """Start block ``height`` on the state after its parent, whose hash enters the history.
+        """Start block ``height`` on top of the parent's state, which ``reader`` provides.
 
-        ``sealer`` is the key that will seal the block; None while nobody knows it, as for statements that wait.
-        ``records`` keeps the records of the blocks before; whoever wants no state root needs none.
+        ``sealer`` is the producer key that will sign the block, or None if it is not known yet, as in the
+        mempool. ``records`` provides the image records of earlier blocks; it is needed only to compute the
+        state root.
         """
         super().__init__(reader, params, height=height, sealer=sealer)
         self._parent_hash = parent_hash
@@ -84,11 +86,11 @@ class Transition(RoleChanges):
         self._batches: list[ImageBatch] = []
 
     def add(self, checked: Checked) -> None:
-        """Apply one statement.
+        """Check and apply one statement.
 
         Raises:
-            RuleViolation: the statement breaks a rule; the transition must then be thrown away, since
-                part of its effects may have been applied.
+            RuleViolation: the statement breaks a rule. It may have been applied in part, so the caller must
+                discard the transition.
         """
         statement = checked.statement
         first = first_version(checked.payload)
@@ -108,7 +110,7 @@ class Transition(RoleChanges):
         _EFFECTS[statement.kind](self, statement, checked.payload)
 
     def attempt(self, checked: Checked) -> None:
-        """Apply one statement, or leave everything as it was.
+        """Apply one statement atomically: if it is invalid, the transition is left unchanged.
 
         Raises:
             RuleViolation: the statement breaks a rule.
@@ -125,16 +127,16 @@ class Transition(RoleChanges):
             self.state = whole
 
     def _complete_history(self) -> None:
-        """Enter the parent's hash, once: most statements are tried without need of it."""
+        """Append the parent's hash to the history tree, once. This is deferred because few statements need it."""
         if self.state.history_size() < self.height:
             self.state.append_history(self._parent_hash)
 
     def _complete_index(self) -> None:
-        """Commit to the records of the block; the first block of version 2 also commits to all before it."""
+        """Add the block's records to the record index. The first version 2 block also adds all earlier records."""
         if not has_second_rules(self.version):
             return
         begins = not has_second_rules(self.parent.schedule().version_at(self.height - 1))
-        # Made from the parent's state each time, so that it may be asked for twice.
+        # Start from the parent's state each time, so that calling this twice gives the same result.
         changes = Overlay(self.parent.reader)
         stack = RunStack(changes.bucket(Bucket.RECORD_INDEX))
         if begins:
@@ -145,7 +147,7 @@ class Transition(RoleChanges):
         self.state.overlay.take(changes)
 
     def check_standing(self, statement: Statement) -> None:
-        """Check expiry, authority and sequence of a statement, without applying it."""
+        """Check a statement's expiry, its author's role and its sequence number, without applying it."""
         header = statement.header
         if header.valid_until_height < self.height:
             raise RuleViolation(
@@ -179,7 +181,7 @@ class Transition(RoleChanges):
         return self.state.root()
 
     def finish(self) -> tuple[Delta, bytes]:
-        """Return all changes, trees included, and the state root after the block."""
+        """Return all state changes, including Merkle tree nodes, and the state root after the block."""
         root = self.root()
         return self.state.overlay.delta(), root
 
@@ -200,7 +202,7 @@ class Transition(RoleChanges):
         return entry
 
     def image_batch(self, statement: Statement, _payload: ImageBatch) -> None:
-        """A batch may name its model, clustering and filter stages; each must be of that type."""
+        """Register a batch. The model, clustering and filter that it names must be stages of those types."""
         batch = statement.header.batch
         if batch is None:
             raise RuleViolation("bad-payload", expected="a batch header", got="none")
@@ -223,7 +225,7 @@ class Transition(RoleChanges):
         self._batches.append(_payload)
 
     def stage(self, statement: Statement, payload: Stage) -> None:
-        """A stage's inputs must be on the chain already."""
+        """Register a stage. Its inputs must already be on the chain."""
         for reference in payload.inputs:
             self._entry(reference, "an input")
         self._put_stage(statement, payload.stage_type)
@@ -235,7 +237,7 @@ class Transition(RoleChanges):
         self.state.put_stage(statement.id, entry)
 
     def view_grant(self, statement: Statement, payload: ViewGrant) -> None:
-        """Only a batch's author hands out its content key, and only to a viewer."""
+        """Check a view grant: only a batch's author may share its content key, and only with a viewer."""
         if self._batch_entry(payload.batch).author != statement.author:
             raise RuleViolation(
                 "unauthorized-author", expected="the author of the batch", got=statement.author.hex()
@@ -252,7 +254,7 @@ class Transition(RoleChanges):
             )
 
     def retract(self, statement: Statement, payload: Retract) -> None:
-        """A target is withdrawn by its author or by an administrator."""
+        """Withdraw a batch, a stage or a record. Only its author or an administrator may do so."""
         entry = self._entry(payload.target, "a statement to retract")
         is_admin = self.parent.role(Role.ADMIN, statement.author).holds_at(self.height)
         if entry.author != statement.author and not is_admin:
@@ -270,14 +272,14 @@ class Transition(RoleChanges):
             self.state.put_stage(payload.target, replace(entry, retracted_height=self.height))
 
     def attestation(self, _statement: Statement, payload: Attestation) -> None:
-        """An attested batch must be on the chain."""
+        """Check that the attested batch is on the chain and, since version 2, count the attestation."""
         self._batch_entry(payload.batch)
         if has_second_rules(self.version):
             key = attested_key(payload.batch, payload.record, payload.pixel_hash)
             self.state.count_author(key, _statement.author, self.height)
 
     def checkpoint(self, statement: Statement, payload: Checkpoint) -> None:
-        """Count an endorsement of one of this block's ancestors."""
+        """Count an administrator's checkpoint vote for an ancestor of this block; a quorum makes it final."""
         self._complete_history()
         leaf = self.state.overlay.get(Bucket.HISTORY, node_key(0, payload.height))
         if leaf != merkle.leaf_hash(payload.block_hash):
@@ -298,9 +300,9 @@ class Transition(RoleChanges):
             self.state.put_checkpoint(payload.height, payload.block_hash)
 
     def protocol_upgrade(self, statement: Statement, payload: ProtocolUpgrade) -> None:
-        """Count a request for a protocol version; a quorum schedules it in place of what was scheduled.
+        """Count a vote for a protocol upgrade. At quorum, it replaces any upgrade that was scheduled before.
 
-        Asking for the version in force takes a scheduled one back.
+        A vote for the version already in force cancels the scheduled upgrade.
         """
         version, activation = payload.version, payload.activation_height
         if activation <= self.height:
@@ -334,7 +336,7 @@ class Transition(RoleChanges):
             self.state.put_schedule(schedule.decided(self.height, version, activation))
 
     def cancel(self, _statement: Statement, _payload: AnyPayload) -> None:
-        """Using up the sequence number is the whole effect."""
+        """Do nothing: a ``cancel`` statement only uses up its sequence number."""
 
 
 _Effect = Callable[[Transition, Statement, Any], None]
@@ -357,17 +359,17 @@ _EFFECTS: Mapping[Kind, _Effect] = MappingProxyType(
 
 
 class _Nothing:
-    """The state before block 0."""
+    """The empty state before block 0."""
 
     def get(self, bucket: Bucket, key: bytes, /) -> None:
         return None
 
 
 def genesis_block(genesis: Genesis) -> tuple[Block, Delta]:
-    """Make block 0 and the state that it starts the chain with.
+    """Build block 0 and the initial chain state from the genesis.
 
-    Administrators and grants hold their roles from height 1 on. Block 0 carries no work and no seal;
-    its ``previous`` field is the network id.
+    The initial roles apply from height 1. Block 0 has no proof of work and no producer signature, and its
+    ``previous`` field is the network id.
     """
     state = State(_Nothing())
     state.put_network(genesis.network_id)
@@ -393,5 +395,5 @@ def genesis_block(genesis: Genesis) -> tuple[Block, Delta]:
 
 
 def first_bits(params: Params) -> int:
-    """Return the bits of block 0 and block 1."""
+    """Return the compact proof-of-work target of blocks 0 and 1."""
     return fixed_bits(params.fixed_digits) if params.retarget is Retarget.FIXED else params.pow_limit_bits

@@ -1,9 +1,10 @@
-"""Blocks: the 160-byte header, its seal, and the body.
+"""The byte layout of a block: a 160-byte header, the producer's signature over it (the *seal*), and a body.
 
-Owns the byte layouts and the body root. The block hash covers the header alone: a bad seal or a
-body that does not fit says nothing about the header's hash, so neither is ever cached against it.
-The nonce is the last field and lies, with the padding, entirely in the final SHA-256 block: with
-the midstate of the first 128 bytes at hand, one nonce costs one compression.
+The block hash covers only the header. Anyone can attach a bad seal or the wrong body to a valid header, so
+such a failure must never mark the hash as invalid.
+
+The nonce is the last field and lies, with the padding, entirely in the final SHA-256 block. A miner that
+keeps the midstate of the first 128 bytes needs one compression per nonce.
 
 Source: ``docs/protocol.md``, section "Blocks".
 """
@@ -25,21 +26,21 @@ SEAL_BYTES = 64
 SEALED_HEADER_BYTES = HEADER_BYTES + SEAL_BYTES
 NONCE_OFFSET = 152
 NO_SEAL = bytes(SEAL_BYTES)
-"""Seal of block 0, the only block that nobody sealed."""
+"""Placeholder for the producer's signature of block 0, the only unsigned block."""
 
 HEADER_VERSION = 1
 BODY_TAG = "facechain/body/v1"
 MAX_BODY_STATEMENTS = 2**20
-"""Bound for decoding; the network's own ``max_statements`` is lower."""
+"""Upper limit on statements when decoding a body. A network's own ``max_statements`` is lower."""
 
 _LAYOUT = struct.Struct(">IQ32s32s32sQI32sQ")
 
 
 def unpack_header(data: bytes) -> tuple[int, int, bytes, bytes, bytes, int, int, bytes, int]:
-    """Return the fields of a :class:`Header` in their order, without making one.
+    """Return the fields of an encoded header as a tuple, which is faster than building a :class:`Header`.
 
     Raises:
-        DecodeError: not 160 bytes.
+        DecodeError: ``data`` is not 160 bytes long.
     """
     if len(data) != HEADER_BYTES:
         raise DecodeError("header", expected=f"{HEADER_BYTES} bytes", got=f"{len(data)} bytes")
@@ -49,35 +50,34 @@ def unpack_header(data: bytes) -> tuple[int, int, bytes, bytes, bytes, int, int,
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Header:
-    """The hashed part of a block; all integers big-endian."""
+    """A block header: the part of a block that is hashed. All integers are encoded big-endian."""
 
     version: int
-    """u32."""
+    """Protocol version of the block (u32)."""
     height: int
-    """u64; the paper's index."""
+    """Position of the block in the chain (u64). The PPSA-GAN paper calls it the index."""
     previous: bytes
-    """Hash of the parent header; of block 0, the network id."""
+    """Hash of the parent header. In block 0, this is the network id."""
     body_root: bytes
-    """See :meth:`Body.root`."""
+    """Commitment to the block's statements; see :meth:`Body.root`."""
     state_root: bytes
-    """Root of the state after this block."""
+    """Merkle root of the chain state after this block."""
     time_ms: int
-    """u64, Unix time."""
+    """Unix time in milliseconds (u64)."""
     bits: int
-    """u32, compact target."""
+    """Proof-of-work target in Bitcoin's compact form (u32)."""
     producer: bytes
-    """Ledger key that seals the block."""
+    """Public key of the producer that mined and signs the block."""
     nonce: int
-    """u64."""
+    """Proof-of-work nonce (u64)."""
     hash: bytes = field(init=False, compare=False)
-    """SHA-256 of the 160 bytes."""
+    """The block hash: SHA-256 of the encoded header."""
 
     def __post_init__(self) -> None:
-        """Compute the hash once."""
         object.__setattr__(self, "hash", sha256(self.encode()))
 
     def encode(self) -> bytes:
-        """Return the 160 bytes."""
+        """Return the 160-byte encoding of the header."""
         return _LAYOUT.pack(
             self.version,
             self.height,
@@ -92,10 +92,10 @@ class Header:
 
     @classmethod
     def decode(cls, data: bytes) -> Header:
-        """Read 160 bytes; every bit pattern is a header.
+        """Decode a header. Any 160 bytes decode successfully.
 
         Raises:
-            DecodeError: not 160 bytes.
+            DecodeError: ``data`` is not 160 bytes long.
         """
         version, height, previous, body_root, state_root, time_ms, bits, producer, nonce = unpack_header(data)
         return cls(
@@ -111,41 +111,39 @@ class Header:
         )
 
     def with_nonce(self, nonce: int) -> Header:
-        """Return the same header with another nonce."""
         return replace(self, nonce=nonce)
 
     def midstate_prefix(self) -> bytes:
-        """Return the 152 bytes before the nonce, for a miner."""
+        """Return the 152 header bytes before the nonce, which stay fixed while a miner tries nonces."""
         return self.encode()[:NONCE_OFFSET]
 
 
 @dataclass(frozen=True, slots=True)
 class SealedHeader:
-    """A header with its producer's signature: what travels and what is stored (224 bytes)."""
+    """A header with its producer's signature (the *seal*). Headers are sent and stored in this 224-byte form."""
 
     header: Header
     seal: bytes
 
     @property
     def hash(self) -> bytes:
-        """The block hash; it does not cover the seal."""
+        """The block hash, which does not cover the producer's signature."""
         return self.header.hash
 
     @property
     def height(self) -> int:
-        """The block's height."""
         return self.header.height
 
     def encode(self) -> bytes:
-        """Return header followed by seal."""
+        """Return the encoded header followed by the producer's signature."""
         return self.header.encode() + self.seal
 
     @classmethod
     def decode(cls, data: bytes) -> SealedHeader:
-        """Read 224 bytes.
+        """Decode a header followed by its producer's signature.
 
         Raises:
-            DecodeError: not 224 bytes.
+            DecodeError: ``data`` is not 224 bytes long.
         """
         if len(data) != SEALED_HEADER_BYTES:
             raise DecodeError(
@@ -154,12 +152,12 @@ class SealedHeader:
         return cls(Header.decode(data[:HEADER_BYTES]), data[HEADER_BYTES:])
 
     def has_valid_seal(self, network_id: bytes) -> bool:
-        """Tell whether the header's producer key sealed it for this network."""
+        """Return whether the producer named in the header signed it for this network."""
         return verify_signature(self.header.producer, self.seal, Purpose.SEAL, network_id, self.header.hash)
 
 
 def seal_header(key: LedgerKey, network_id: bytes, header: Header) -> SealedHeader:
-    """Sign a mined header; ``key`` must be the header's producer."""
+    """Sign a mined header. ``key`` must belong to the producer named in the header."""
     return SealedHeader(header, key.sign(Purpose.SEAL, network_id, header.hash))
 
 
@@ -170,11 +168,11 @@ class Body:
     statements: tuple[Statement, ...]
 
     def leaves(self) -> tuple[bytes, ...]:
-        """Return each statement's leaf, H(header || signature)."""
+        """Return each statement's Merkle leaf, SHA-256(statement header || signature)."""
         return tuple(statement.leaf for statement in self.statements)
 
     def byte_count(self) -> int:
-        """Return the summed length of the encoded statements."""
+        """Return the total size of the encoded statements."""
         return sum(statement.size_bytes for statement in self.statements)
 
     def root(self) -> bytes:
@@ -182,12 +180,12 @@ class Body:
         return body_root(self.leaves(), self.byte_count())
 
     def encode(self) -> bytes:
-        """Return the stored form: array of encoded statements."""
+        """Return the body as it is stored: a MessagePack array of encoded statements."""
         return pack([[statement.encode() for statement in self.statements]])
 
     @classmethod
     def decode(cls, data: bytes, *, max_bytes: int) -> Body:
-        """Read the stored form; raises DecodeError."""
+        """Decode a stored body. Raises DecodeError if it is malformed or longer than ``max_bytes``."""
         (items,) = as_array(
             unpack(data, max_bytes=max_bytes, max_items=MAX_BODY_STATEMENTS, max_depth=2), "body", 1
         )
@@ -203,24 +201,22 @@ EMPTY_BODY = Body(())
 
 
 def body_root(leaves: tuple[bytes, ...], byte_count: int) -> bytes:
-    """Commit to statement count, byte count and the RFC 6962 root over the leaves."""
+    """Return the hash that commits to a body's statement count, its size and the RFC 6962 root of its leaves."""
     tree = merkle.root([merkle.leaf_hash(leaf) for leaf in leaves])
     return tagged_hash(BODY_TAG, struct.pack(">QQ", len(leaves), byte_count), tree)
 
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """A sealed header together with its body."""
+    """A signed header together with its body."""
 
     sealed: SealedHeader
     body: Body
 
     @property
     def header(self) -> Header:
-        """The block's header."""
         return self.sealed.header
 
     @property
     def hash(self) -> bytes:
-        """The block hash."""
         return self.sealed.header.hash

@@ -1,12 +1,19 @@
-"""The tree of known headers and the choice of the best chain.
+"""The tree of known block headers, and fork choice: which branch of it a node follows.
 
-Owns headers in memory (with a store below it, the newest ones alone), which of them have a body, which are invalid, and from these the best
-candidate and the way there. It holds no state and no bodies: the node's chain state executes a
-:class:`ReorgPlan` against its store and reports back what was connected or refused.
+As in Bitcoin Core, headers arrive before bodies. :class:`BlockTree` records every header that passed its
+checks, whether its body has arrived and whether the block proved invalid. A block is *linked* when it and all
+its ancestors have bodies and none is invalid. The end of a linked branch with more work than the active tip
+is a *candidate*. The best candidate has the most cumulative work; on a tie, the branch that was complete
+first wins.
 
-Fork choice: most cumulative work among chains whose bodies are all here; of equal work the one
-that was complete first. A chain that leaves the active one below the highest accepted checkpoint,
-or deeper than ``max_reorg``, is not followed.
+Unlike in Bitcoin, work alone does not decide. A branch is never followed if it forks off below the highest
+accepted checkpoint, or if it would disconnect more than ``max_reorg`` blocks. A producer with more hash power
+therefore cannot undo blocks that the administrators have made final.
+
+The tree contains neither bodies nor chain state. The node asks for the best candidate and a
+:class:`ReorgPlan`, executes the plan against its store, and reports the result with :meth:`BlockTree.set_tip`
+or :meth:`BlockTree.mark_invalid`. To limit memory, the tree can keep only recent headers and read older ones
+from the store on demand (see :mod:`.header_node`).
 
 Source: ``docs/protocol.md``, section "Fork choice".
 """
@@ -46,20 +53,20 @@ __all__ = (
 )
 
 LOCATOR_DENSE = 10
-"""A locator names this many hashes one by one before its steps double (as in Bitcoin)."""
+"""Consecutive hashes at the start of a block locator, after which its steps double (as in Bitcoin)."""
 
 UNLIMITED_REORG = 2**63
 
 
 PRODUCERS_SHARED_MAX = 4096
-"""Producer keys of which headers share one copy; past this the table starts anew, so that it stays small."""
+"""Most producer keys that are interned to save memory. The table is cleared when it reaches this size."""
 
 _work = lru_cache(maxsize=1024)(block_work)
 
 
 @dataclass(frozen=True, slots=True)
 class ReorgPlan:
-    """The way from the active tip to another one."""
+    """The blocks to disconnect and to connect in order to move from the active tip to another block."""
 
     fork: HeaderNode
     disconnect: tuple[HeaderNode, ...]
@@ -69,16 +76,16 @@ class ReorgPlan:
 
 
 class BlockTree:
-    """All known headers. The active chain is in order, so lookups by height are O(1).
+    """The tree of all known headers, with the active chain indexed by height for O(1) lookups.
 
-    A tree that was given a past (:meth:`begin_at`, :meth:`forget_past`) keeps in memory the active chain from some
-    height on, and every branch that leaves it there. A header that forks off below brings the active ones back.
+    When backed by a store (:meth:`begin_at`, :meth:`forget_past`), the tree keeps in memory only the active
+    chain above some height and the branches that fork off there. If a header forks off further down, the
+    active headers are loaded again from that point.
     """
 
     def __init__(
         self, genesis: SealedHeader, params: Params, *, versions: Container[int] = SUPPORTED_VERSIONS
     ) -> None:
-        """Start with block 0 as the active tip."""
         self._params = params
         self._versions = versions
         header = genesis.header
@@ -95,31 +102,30 @@ class BlockTree:
         self.active = ActiveChain(root)
         self.nodes: dict[bytes, HeaderNode] = {root.hash: root}
         self.best_header = root
-        """Most work among headers that are not known to be invalid, bodies or not."""
+        """The header with the most work that is not known to be invalid, whether or not its body has arrived."""
         self._candidates: set[HeaderNode] = set()
-        """Ends of linked chains with more work than the tip had when they came."""
+        """Ends of branches that have all their bodies and had more work than the tip when they were completed."""
         self._arrivals = 1
         self._last_linked = root
         self._producers: dict[bytes, bytes] = {}
 
     @property
     def tip(self) -> HeaderNode:
-        """Return the tip of the active chain."""
         return self.active.recent[-1]
 
     def get(self, block_hash: bytes) -> HeaderNode | None:
-        """Return a known header."""
+        """Return the header with this hash, from memory or from the store, or None if it is unknown."""
         known = self.nodes.get(block_hash)
         if known is None and self.active.first and self.active.past is not None:
             return self.active.past.find(block_hash, below=self.active.first)
         return known
 
     def is_active(self, node: HeaderNode) -> bool:
-        """Tell whether a node is on the active chain."""
+        """Return whether a header is on the active chain."""
         return self.active.holds(node)
 
     def is_ancestor(self, node: HeaderNode, of: HeaderNode) -> bool:
-        """Tell whether ``node`` is ``of`` or below it."""
+        """Return whether ``node`` is an ancestor of ``of``, or the same block."""
         item: HeaderNode | None = of
         while item is not None and item.height > node.height:
             if self.is_active(item):
@@ -128,27 +134,28 @@ class BlockTree:
         return item is not None and item.hash == node.hash
 
     def context(self, parent: HeaderNode) -> HeaderContext:
-        """Summarise the ancestors of a header whose parent is ``parent``."""
+        """Return the facts about ``parent`` and its ancestors that a child header is checked against."""
         return header_context(parent, self._params)
 
     def add_header(self, sealed: SealedHeader) -> HeaderNode:
-        """Check a header against its ancestors and add it.
+        """Check a header against its ancestors and add it to the tree.
 
-        A known header is returned as it is, which may be ``invalid``. Seal, clock and checkpoints are the caller's to check first.
+        If the header is already known, its node is returned, even if it is marked ``invalid``. The caller
+        must first check the producer's signature, the timestamp against the clock, and the checkpoints.
 
         Raises:
             Temporary: missing-parent.
-            RuleViolation: bad-prevblk when the parent is invalid, or any rule of ``check_header``.
+            RuleViolation: bad-prevblk if the parent is invalid, or any rule of ``check_header``.
         """
         if self.get(sealed.hash) is None:
             self.check_header(sealed)
         return self.restore(sealed)
 
     def check_header(self, sealed: SealedHeader) -> None:
-        """Check a header that is not known against its ancestors; nothing is added.
+        """Check a new header against its ancestors without adding it.
 
         Raises:
-            Temporary, RuleViolation: as :meth:`add_header`.
+            Temporary, RuleViolation: as for :meth:`add_header`.
         """
         parent = self.get(sealed.header.previous)
         if parent is None:
@@ -158,9 +165,10 @@ class BlockTree:
         check_header(sealed.header, self.context(parent), self._params, self._versions)
 
     def restore(self, sealed: SealedHeader) -> HeaderNode:
-        """Add a header that was checked before, as when a store is opened; its parent must be known.
+        """Add a header without checking it, for example when loading a store. Its parent must be known.
 
-        A header below an invalid one is invalid too, and a known one is returned as it is.
+        The child of an invalid header is marked invalid too. If the header is already known, its node is
+        returned.
         """
         known = self.get(sealed.hash)
         if known is not None:
@@ -176,12 +184,12 @@ class BlockTree:
         )
 
     def restore_encoded(self, block_hash: bytes, data: bytes) -> HeaderNode:
-        """Add a stored header that is not known yet from its 160 bytes, whose hash is ``block_hash``.
+        """Add a stored header, which must not be in the tree yet, directly from its 160 bytes.
 
-        As :meth:`restore`, without the objects in between: a store of 100,000 blocks opens in a second.
+        This is :meth:`restore` without the intermediate objects, so that 100,000 blocks load in a second.
 
         Raises:
-            DecodeError: not 160 bytes, or bits that no header may carry.
+            DecodeError: ``data`` is not 160 bytes long, or its compact target is malformed.
         """
         _, height, previous, _, _, time_ms, bits, producer, _ = unpack_header(data)
         return self._attach(
@@ -195,7 +203,9 @@ class BlockTree:
         sibling = parent.newest_child
         node = HeaderNode(
             block_hash=block_hash,
-            height=height if sibling is None else sibling.height,  # the same number: one object for both
+            height=height
+            if sibling is None
+            else sibling.height,  # siblings share one int object, to save memory
             time_ms=time_ms,
             producer=self._shared(producer),
             chainwork=parent.chainwork + _work(bits),
@@ -209,10 +219,8 @@ class BlockTree:
             self.best_header = node
         return node
 
-    # What is below the headers in memory.
-
     def begin_at(self, past: Past, height: int) -> None:
-        """Let a new tree go on from a block of a stored chain, below which all is past."""
+        """Start a new tree at the stored block at ``height``. Older headers are read from ``past`` on demand."""
         self.active.past = past
         if height == 0:
             return
@@ -223,10 +231,10 @@ class BlockTree:
         self.best_header = self._last_linked = node
 
     def forget_past(self, keep: int) -> tuple[bytes, ...]:
-        """Let go of headers more than ``keep`` blocks below the tip, and of the branches that leave the chain there.
+        """Drop from memory the headers more than ``keep`` blocks below the tip, and branches that fork off there.
 
-        The active ones must be in the store. A branch with more work than the tip stays, with all above its fork
-        point. Returns the hashes of the headers off the active chain that were let go.
+        The active headers must already be in the store. A branch with more work than the tip is kept, as is
+        everything above its fork point. Returns the hashes of the dropped side-branch headers.
         """
         past, fork_of = self.active.past, dict[HeaderNode, int]()
         off_chain = [
@@ -250,9 +258,11 @@ class BlockTree:
         old = self.active.recent[: first - self.active.first]
         for node in (*gone, *old):
             del self.nodes[node.hash]
-            node.newest_child = node.older_sibling = None  # or whoever still has this one keeps all above it
+            node.newest_child = node.older_sibling = (
+                None  # else a reference to it keeps its descendants alive
+            )
         for node in old:
-            if node.parent is not None:  # nor does it keep all below
+            if node.parent is not None:  # or its ancestors
                 node.parent = PastNode(past, height=node.height - 1, block_hash=node.parent.hash)
         del self.active.recent[: len(old)]
         self.active.first = first
@@ -260,7 +270,7 @@ class BlockTree:
         return tuple(node.hash for node in gone)
 
     def _bring_back(self, block_hash: bytes) -> HeaderNode:
-        """Hold the active chain in memory from a block on that is below it, since a branch leaves there.
+        """Load the active chain back into memory down to this block, because a branch forks off there.
 
         Raises:
             KeyError: the block is not on the active chain.
@@ -277,13 +287,13 @@ class BlockTree:
         return line[0]
 
     def _shared(self, producer: bytes) -> bytes:
-        """Return the one copy of a producer's key that all its headers refer to."""
+        """Intern a producer's key, so that all its headers share one bytes object."""
         if len(self._producers) >= PRODUCERS_SHARED_MAX:
             self._producers.clear()
         return self._producers.setdefault(producer, producer)
 
     def mark_body(self, node: HeaderNode) -> None:
-        """Note that a block's body is at hand; descendants that waited for it become candidates."""
+        """Record that a block's body has arrived. It and any descendants that waited for it may become candidates."""
         node.has_body = True
         waiting = deque([node])
         while waiting:
@@ -295,16 +305,16 @@ class BlockTree:
                 self._arrivals += 1
             self._last_linked = item
             item.arrival = self._arrivals
-            # Of one chain only its end is a candidate: it has the most work, and the same fork point.
+            # Only the end of a branch is a candidate: it has the most work and the same fork point.
             self._candidates.discard(parent)
             if item.chainwork > self.tip.chainwork:
                 self._candidates.add(item)
             waiting.extend(item.children())
 
     def mark_invalid(self, node: HeaderNode) -> tuple[HeaderNode, ...]:
-        """Refuse a block and all its descendants for good; return them.
+        """Mark a block and all its descendants as permanently invalid, and return them.
 
-        When the block is active, the caller moves the tip below it (:meth:`set_tip`) next.
+        If the block is on the active chain, the caller must then move the tip below it with :meth:`set_tip`.
         """
         refused = []
         waiting = [node]
@@ -324,18 +334,18 @@ class BlockTree:
 
     @staticmethod
     def _ends_better_chain(node: HeaderNode, work: int) -> bool:
-        """Tell whether a node is linked, has more than ``work``, and no linked child."""
+        """Return whether ``node`` is the last block of a branch that has all its bodies and more than ``work``."""
         return node.linked and node.chainwork > work and not any(child.linked for child in node.children())
 
     def without_body(self, node: HeaderNode) -> tuple[HeaderNode, ...]:
-        """Return the blocks from ``node`` down to the first complete one whose bodies are not here."""
+        """Return ``node`` and those of its ancestors whose bodies are still missing, highest first."""
         above = takewhile(lambda item: not item.linked, node.ancestors())
         return tuple(item for item in above if not item.has_body)
 
     def forget_waiting(self, keep: Collection[bytes], *, below: int) -> tuple[bytes, ...]:
-        """Drop headers without a body, and without a child that stays, whose chainwork is under ``below``.
+        """Drop headers that have no body, no remaining child and less chainwork than ``below``.
 
-        Those in ``keep`` stay, and so do their ancestors. Returns the hashes of what was dropped.
+        Headers in ``keep`` and their ancestors are never dropped. Returns the hashes of the dropped headers.
         """
         gone: dict[HeaderNode, None] = {}
         for node in sorted(self.nodes.values(), key=lambda item: -item.height):
@@ -358,7 +368,7 @@ class BlockTree:
 
     @staticmethod
     def _relink(parent: HeaderNode, gone: Collection[HeaderNode]) -> None:
-        """Take children out of their parent's list: all at once, for they may be many."""
+        """Remove the dropped children from a parent's linked list in one pass, since there may be many."""
         stay = [child for child in parent.children() if child not in gone]
         parent.newest_child = None
         for child in stay:
@@ -368,9 +378,10 @@ class BlockTree:
     def best_candidate(
         self, *, checkpoint_height: int = 0, max_reorg: int = UNLIMITED_REORG
     ) -> HeaderNode | None:
-        """Return the node to move to, or None when the tip is best.
+        """Return the block that should become the new tip, or None if the current tip is best.
 
-        Candidates with less work than the tip are forgotten: they come back as ancestors of a better one.
+        Candidates with no more work than the tip are discarded. They can still be connected later, as
+        ancestors of a better block.
         """
         work = self.tip.chainwork
         self._candidates = {node for node in self._candidates if node.chainwork > work}
@@ -380,12 +391,12 @@ class BlockTree:
         return None
 
     def refused_candidates(self, *, checkpoint_height: int, max_reorg: int) -> tuple[HeaderNode, ...]:
-        """Return chains with more work that the checkpoint or ``max_reorg`` keeps this node from."""
+        """Return the branch tips that have more work but are ruled out by the checkpoint or by ``max_reorg``."""
         better = (node for node in self._candidates if node.chainwork > self.tip.chainwork)
         return tuple(node for node in better if self._refusal(node, checkpoint_height, max_reorg))
 
     def check_reorg(self, node: HeaderNode, *, checkpoint_height: int, max_reorg: int) -> None:
-        """Say why a node does not move to ``node``, whatever its work.
+        """Check that the checkpoint and ``max_reorg`` allow a reorganisation to ``node``, regardless of its work.
 
         Raises:
             RuleViolation: below-checkpoint or max-reorg.
@@ -430,8 +441,8 @@ class BlockTree:
     def set_tip(self, node: HeaderNode) -> None:
         """Make ``node`` the active tip.
 
-        A step to less work (an operator's rollback, a reorganisation that met an invalid block half-way)
-        brings back the candidates that :meth:`best_candidate` had forgotten, the old tip among them.
+        If the new tip has less work, after an operator's rollback or a reorganisation that hit an invalid
+        block, the candidates that :meth:`best_candidate` discarded are restored, including the old tip.
         """
         if node.height < self.active.first:
             node = self._bring_back(node.hash)
@@ -445,7 +456,7 @@ class BlockTree:
             }
 
     def locator(self, node: HeaderNode | None = None) -> tuple[bytes, ...]:
-        """Name the chain of ``node`` (default: the best header) with few hashes, newest first."""
+        """Return a block locator for ``node`` (default: the best header): ancestor hashes at growing distances."""
         item = node or self.best_header
         hashes = [item.hash]
         step = 1
@@ -457,7 +468,7 @@ class BlockTree:
         return tuple(hashes)
 
     def _ancestor(self, node: HeaderNode, height: int) -> HeaderNode:
-        """Return the ancestor at a height: one by one on a side chain, at once on the active one."""
+        """Return the ancestor at ``height``, following parents on a side branch and indexing on the active chain."""
         return next(
             item if item.height == height else self.active[height]
             for item in node.ancestors()
@@ -465,7 +476,7 @@ class BlockTree:
         )
 
     def locate(self, locator: tuple[bytes, ...]) -> HeaderNode:
-        """Return the first named block that is on the active chain; block 0 when none is."""
+        """Return the first block of a locator that is on the active chain, or block 0 if there is none."""
         for block_hash in locator:
             node = self.get(block_hash)
             if node is not None and self.is_active(node):
@@ -473,7 +484,7 @@ class BlockTree:
         return self.active[0]
 
     def after(self, node: HeaderNode, *, limit: int, stop: bytes = b"") -> tuple[HeaderNode, ...]:
-        """Return up to ``limit`` active blocks above ``node``, up to and including hash ``stop``."""
+        """Return up to ``limit`` active blocks after ``node``, ending early with the block whose hash is ``stop``."""
         found = []
         for item in self.active[node.height + 1 : node.height + 1 + limit]:
             found.append(item)

@@ -1,7 +1,8 @@
-"""What is known of one header, in memory or in the store, and the line of them that is the active chain.
+"""The nodes of the header tree, and the active chain as a sequence of them indexed by height.
 
-Owns the fields that fork choice and header checks need. The newest headers are objects in memory. Those far below the
-tip are read when somebody asks for them, through a port that whoever keeps them implements.
+A :class:`HeaderNode` has only the header fields that fork choice and header checks need. Recent headers are
+kept in memory. Headers far below the tip are read on demand through the :class:`Past` interface, which the
+node's store implements.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ from .work import block_work
 
 
 class HeaderNode:
-    """One known header: what fork choice and header checks need of it, and not the header itself.
+    """A node of the header tree. It has only the fields that fork choice and header checks need.
 
-    A node of a large chain costs 345 to 390 bytes with all it refers to (``bench_startup.py``), so a field
-    more is a decision: 12 fields fill 128 bytes, a thirteenth costs 16.
+    On a long chain each node takes 345 to 390 bytes, including the objects it refers to
+    (``bench_startup.py``). Add fields sparingly: 12 slots fill 128 bytes, and a thirteenth costs 16 more.
     """
 
     __slots__ = (
@@ -48,34 +49,34 @@ class HeaderNode:
         chainwork: int,
         parent: HeaderNode | None,
     ) -> None:
-        """Describe a header; :meth:`BlockTree.restore` hangs it below its parent."""
+        """Create a node. :meth:`BlockTree.restore` adds it to its parent's children."""
         self.hash = block_hash
         self.height = height
         self.time_ms = time_ms
         self.producer = producer
         self.chainwork = chainwork
-        """Sum of :func:`block_work` over the chain up to here; block 0 has none."""
+        """Sum of :func:`block_work` over the chain up to this block. Block 0 counts as zero."""
         self.parent = parent
-        """None for the root alone."""
+        """The parent header, or None for block 0."""
         self.newest_child: HeaderNode | None = None
         self.older_sibling: HeaderNode | None = None
-        """The children of a node are a list that is linked through them: see :meth:`children`."""
+        """The previous child of the same parent. Siblings form a linked list; see :meth:`children`."""
         self.anchor_time_ms: int | None = _anchor_time(height, time_ms, parent)
         self.has_body = False
         self.invalid = False
         self.arrival = 0
-        """Orders nodes of equal work by when they became linked; 0: not linked.
+        """Order in which branches received all their bodies, used to break ties in work. 0 means incomplete.
 
-        A chain that is linked block by block shares one number, since its nodes differ in work.
+        Blocks that extend one branch consecutively share a number, since they already differ in work.
         """
 
     @property
     def linked(self) -> bool:
-        """Tell whether all bodies from block 0 to here are known and none is invalid."""
+        """Whether this block and all its ancestors have their bodies and none is known to be invalid."""
         return self.arrival > 0
 
     def children(self) -> list[HeaderNode]:
-        """Return the known children in the order in which they came."""
+        """Return the known children, oldest first."""
         found = []
         child = self.newest_child
         while child is not None:
@@ -93,7 +94,7 @@ class HeaderNode:
 
 
 def child_node(parent: HeaderNode, sealed: SealedHeader) -> HeaderNode:
-    """Return the node of a header below ``parent`` that no tree has."""
+    """Return a node for a child of ``parent`` without adding it to any tree."""
     header = sealed.header
     return HeaderNode(
         block_hash=sealed.hash,
@@ -112,12 +113,12 @@ def _anchor_time(height: int, time_ms: int, parent: HeaderNode | None) -> int | 
 
 
 def context_headers(params: Params) -> int:
-    """Return how many of a header's nearest ancestors its rules look at."""
+    """Return how many of a header's most recent ancestors are needed to validate it."""
     return max(MEDIAN_TIME_SPAN, params.producer_window)
 
 
 def header_context(parent: HeaderNode, params: Params) -> HeaderContext:
-    """Summarise the ancestors of a header whose parent is ``parent``."""
+    """Return the facts about ``parent`` and its ancestors that a child header is checked against."""
     line = list(islice(parent.ancestors(), context_headers(params)))
     times = [node.time_ms for node in reversed(line)]
     share = max(params.producer_window - 1, 0)
@@ -138,18 +139,18 @@ def header_context(parent: HeaderNode, params: Params) -> HeaderContext:
 
 
 class Past(Protocol):
-    """The headers of the active chain that are not in memory, all of them below those that are."""
+    """Read access to the older headers of the active chain, which are stored but not kept in memory."""
 
     def find(self, block_hash: bytes, *, below: int) -> PastNode | None:
-        """Return an active header under a height, or one that was refused; None for any other."""
+        """Look up a header that is active at a height under ``below``, or marked invalid. Return None otherwise."""
         ...
 
     def hashes(self, start: int, stop: int) -> Sequence[bytes]:
-        """Return the hashes of the active blocks from height `start` to below `stop`."""
+        """Return the hashes of the active blocks with `start <= height < stop`."""
         ...
 
     def encoded(self, start: int, stop: int) -> Sequence[tuple[bytes, bytes]]:
-        """Return the same with their headers of 160 bytes."""
+        """Return (hash, 160-byte header) for the active blocks with `start <= height < stop`."""
         ...
 
     def chainwork(self, height: int) -> int:
@@ -158,15 +159,16 @@ class Past(Protocol):
 
 
 class PastNode(HeaderNode):
-    """A header of the active chain that is not in memory: it has a hash and a height, and the rest is read when used.
+    """A lazy proxy for a stored header. It has a hash and a height, and reads its other fields on first use.
 
-    It belongs to no list of children. Two of the same header are two objects, so compare their hashes.
+    It is not in any parent's list of children. Two proxies for the same header are different objects, so
+    compare their hashes.
     """
 
     __slots__ = ("_past",)
 
     def __init__(self, past: Past, *, height: int, block_hash: bytes, invalid: bool = False) -> None:
-        """Name a header; `invalid`: it was refused, and is on no chain."""
+        """Create the proxy. `invalid` marks a rejected block, which is not on the active chain."""
         self._past = past
         self.height = height
         self.hash = block_hash
@@ -177,7 +179,7 @@ class PastNode(HeaderNode):
         self.arrival = int(not invalid)
 
     def __getattr__(self, name: str) -> object:
-        """Read a field that is not here yet. The parent is not kept, or a walk down would fill the memory."""
+        """Load a field from the store. The parent is not cached, or walking the chain would fill the memory."""
         if name == "parent":
             return past_node(self._past, self.height - 1) if self.height else None
         if name == "chainwork":
@@ -194,13 +196,13 @@ class PastNode(HeaderNode):
 
 
 def past_node(past: Past, height: int) -> PastNode:
-    """Return the active header at a height that is not in memory."""
+    """Return a lazy proxy for the stored active header at a height."""
     (block_hash,) = past.hashes(height, height + 1)
     return PastNode(past, height=height, block_hash=block_hash)
 
 
 def read_line(past: Past, start: int, stop: int) -> list[HeaderNode]:
-    """Read the active chain from height `start` to below `stop` into memory, each header the child of the one before."""
+    """Load the active headers with `start <= height < stop` into memory, linked as parents and children."""
     line: list[HeaderNode] = []
     parent: HeaderNode | None = past_node(past, start - 1) if start else None
     work = past.chainwork(start)
@@ -224,10 +226,10 @@ def read_line(past: Past, start: int, stop: int) -> list[HeaderNode]:
 
 
 class ActiveChain(Sequence[HeaderNode]):
-    """The active chain by height: its newest headers in memory, those below the first of them in the store."""
+    """The active chain, indexed by height. Recent headers are in memory, and older ones are read from the store."""
 
     def __init__(self, root: HeaderNode) -> None:
-        """Start with one block, all below which is past."""
+        """Start with ``root`` as the only header in memory."""
         self.first = root.height
         """Height of the lowest header in memory."""
         self.recent = [root]
@@ -242,7 +244,6 @@ class ActiveChain(Sequence[HeaderNode]):
     @overload
     def __getitem__(self, index: slice) -> list[HeaderNode]: ...
     def __getitem__(self, index: int | slice) -> HeaderNode | list[HeaderNode]:
-        """Return the header at a height, or those of a range."""
         if isinstance(index, slice):
             start, stop, step = index.indices(len(self))
             if step != 1:
@@ -264,7 +265,7 @@ class ActiveChain(Sequence[HeaderNode]):
         ]
 
     def holds(self, node: HeaderNode) -> bool:
-        """Tell whether a header is on the active chain."""
+        """Return whether a header is on the active chain."""
         if node.height >= self.first:
             place = node.height - self.first
             return place < len(self.recent) and self.recent[place].hash == node.hash

@@ -1,7 +1,7 @@
-"""Kinds of statement, roles, stage types, and who may send what.
+"""The enumerations of the protocol, and the table of which roles may sign which kinds of statement.
 
-Owns the numbers on the wire and the role x kind matrix. All kinds are reserved from the first
-draft: a kind without effects on the state is still decoded, signed, sequenced and stored.
+The numbers are part of the encoding. All kinds have been reserved since the first draft of the protocol: a
+kind that has no effect on the state is still decoded, signed, sequenced and stored.
 
 Source: ``docs/protocol.md``, section "Statements".
 """
@@ -69,21 +69,21 @@ class StageType(IntEnum):
 
 
 class RoleAction(IntEnum):
-    """What a role proposal asks for (u8 on the wire)."""
+    """The change that a role proposal asks for (u8 on the wire)."""
 
     GRANT = 1
     REVOKE = 2
     QUORUM = 3
-    """Since protocol version 2: change how many administrators decide."""
+    """Change how many administrators must agree. Available since protocol version 2."""
 
     @property
     def label(self) -> str:
-        """``grant``, ``revoke`` or ``quorum``."""
+        """The action's name in messages: ``grant``, ``revoke`` or ``quorum``."""
         return self.name.lower()
 
 
 SEALING_ROLE = Role.PRODUCER
-"""The role that a block's producer key must hold."""
+"""The role that a key needs in order to mine and sign blocks."""
 
 _EVERY_ROLE = frozenset(Role)
 _MAKERS = frozenset({Role.PRODUCER, Role.SUBMITTER})
@@ -104,4 +104,4 @@ PERMISSIONS: Mapping[Kind, frozenset[Role]] = MappingProxyType(
         Kind.PROTOCOL_UPGRADE: _ADMINS,
     }
 )
-"""Role x kind matrix: the author must hold at least one of these roles at the block's height."""
+"""For each kind of statement, the roles that may sign it. The author needs at least one of them."""

@@ -1,11 +1,10 @@
-"""The latent vector of one generated image, as a counter-based function.
+"""Derives the generator's latent vector for one image from the batch seed and the image's index.
 
-Owns nothing but the function (batch seed, generator index) -> vector. No generator state is
-shared between indices, so leaving an image out never changes another, and anyone can draw the
-vector of one image alone. All arithmetic is on integers; the float values are exact.
+Indices share no random number generator state, so dropping one image never changes another, and an auditor
+can compute the vector of a single image. All arithmetic is on integers, and the resulting floats are exact.
 
-Source: ``docs/protocol.md``, section "Latents". SHAKE-256 is FIPS 202; the sum of twelve uniform
-variables is the Irwin-Hall distribution (mean 6, variance 1).
+Source: ``docs/protocol.md``, section "Latents". SHAKE-256 is FIPS 202; the sum of twelve uniform variables
+has the Irwin-Hall distribution (mean 6, variance 1).
 """
 
 from __future__ import annotations
@@ -28,12 +27,12 @@ MAX_INDEX = 2**32 - 1
 
 
 def latent_stream(seed: bytes, index: int, dimension: int) -> bytes:
-    """Return the SHAKE-256 output that the vector is made of.
+    """Return the SHAKE-256 output from which one latent vector is computed.
 
-    Returns ``24 * dimension`` bytes: twelve big-endian u16 for each value, value after value.
+    The result has ``24 * dimension`` bytes: twelve big-endian u16 for each component in turn.
 
     Raises:
-        ValueError: seed not of 32 bytes, or index outside u32, or dimension below 1.
+        ValueError: the seed is not 32 bytes, the index does not fit a u32, or the dimension is below 1.
     """
     if len(seed) != SEED_BYTES:
         raise ValueError(f"seed: expected {SEED_BYTES} bytes, got {len(seed)}")
@@ -46,9 +45,9 @@ def latent_stream(seed: bytes, index: int, dimension: int) -> bytes:
 
 
 def latent_integers(seed: bytes, index: int, dimension: int) -> array[int]:
-    """Return ``dimension`` integers; value k is ``sum of twelve u16 - 393210``.
+    """Return a latent vector as ``dimension`` integers, each the sum of twelve uniform u16 minus 393,210.
 
-    Divide by :data:`SCALE` for the latent vector, approximately N(0, 1) within [-6, 6].
+    Divided by :data:`SCALE`, the components are approximately N(0, 1) and lie within [-6, 6].
     """
     uniforms = array("H")
     uniforms.frombytes(latent_stream(seed, index, dimension))

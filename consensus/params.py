@@ -1,8 +1,8 @@
-"""Consensus parameters and the genesis: what a network is.
+"""The consensus parameters and the genesis, which together define a network.
 
-Owns every limit that is part of validity, with its default, and the network id that commits to
-all of them. Two nodes with one network id agree on every rule. Node configuration (peers, pinned
-checkpoints, minimum work, ``max_reorg``) is not here: it is each operator's own.
+Every limit that affects validity is here, with its default. The network id commits to all of them, so two
+nodes with the same network id agree on every rule. Settings that each operator chooses (peers, pinned
+checkpoints, minimum work, ``max_reorg``) are node configuration and are not here.
 
 Source: ``docs/protocol.md``, section "Genesis and parameters".
 """
@@ -29,10 +29,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PROTOCOL_DRAFT = 2
-"""The draft of a network that begins with protocol version 1."""
+"""Draft number of the specification that a genesis declares to start with protocol version 1."""
 
 DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3})
-"""By protocol version, the draft that a genesis names to begin with it; part of the network id."""
+"""Maps a network's initial protocol version to the draft number in its genesis, which the network id covers."""
 
 GENESIS_TAG = "facechain/genesis/v1"
 MAX_GENESIS_BYTES = 65_536
@@ -40,10 +40,10 @@ MAX_ADMINISTRATORS = 64
 MAX_GRANTS = 1_024
 MAX_NETWORK_NAME_BYTES = 64
 GRANTED_ROLES = frozenset({Role.PRODUCER, Role.SUBMITTER})
-"""Roles that a genesis may grant besides ``admin``; a viewer needs an encryption key, so a proposal."""
+"""Roles that a genesis may grant besides ``admin``. A viewer needs an encryption key, and so a role proposal."""
 
 MEDIAN_TIME_SPAN = 11
-"""Headers whose median time is the floor for the next header's time (as in Bitcoin)."""
+"""Number of recent headers whose median time the next header's time must exceed (as in Bitcoin)."""
 
 MAX_FIXED_DIGITS = 16
 HASH_BYTES = 32
@@ -53,7 +53,7 @@ MIB = 2**20
 
 
 class Retarget(IntEnum):
-    """How the bits of a block follow from its ancestors (u8 on the wire)."""
+    """The difficulty adjustment algorithm of a network (u8 on the wire)."""
 
     ASERT = 1
     FIXED = 2
@@ -61,44 +61,46 @@ class Retarget(IntEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Params:
-    """The consensus parameters, in wire order."""
+    """The consensus parameters of a network, in the order in which they are encoded."""
 
     retarget: Retarget = Retarget.ASERT
     spacing_ms: int = 10_000
-    """Ideal time between blocks."""
+    """Target time between blocks."""
     half_life_ms: int = 3_600_000
-    """ASERT: schedule error that halves or doubles the difficulty."""
+    """Under ASERT, the difficulty halves when the chain is this far behind schedule, and doubles when ahead."""
     pow_limit_bits: int = 0x1F010000
-    """Easiest target (default 2**240, 65,536 hashes expected); the first block's under ASERT."""
+    """Easiest allowed target (default 2**240, or 65,536 hashes on average). ASERT starts from it."""
     fixed_digits: int = 4
-    """``fixed``: leading zero hex digits of every hash, the paper's difficulty."""
+    """With fixed difficulty, the leading zero hex digits that a block hash needs, as in the PPSA-GAN paper."""
     heartbeat_ms: int = 9_000
-    """An empty block must be at least this much later than its parent. Below the spacing, so that an
-    idle network's target has a fixed point instead of a drift."""
+    """Minimum time between an empty block and its parent.
+
+    It is below ``spacing_ms``, so that the target of an idle network settles instead of drifting.
+    """
     future_limit_ms: int = 60_000
     """How far a header's time may be ahead of the node's clock; at most half-life / 8."""
     max_statement_bytes: int = MIB
     max_body_bytes: int = 16 * MIB
     max_statements: int = 65_536
-    """Statements per body."""
+    """Most statements in one block."""
     max_author_bytes: int = 16 * MIB
-    """Bytes of statements of one author per body."""
+    """Most bytes of statements by one author in one block."""
     producer_share: int = 0
-    """A key may seal at most this many of the last ``producer_window`` blocks; 0 switches it off."""
+    """Most blocks that one producer may sign among the last ``producer_window``. 0 disables the limit."""
     producer_window: int = 0
     quorum: int = 1
-    """m: distinct administrators that a role change, checkpoint or upgrade needs."""
+    """Number of distinct administrators who must agree on a role change, checkpoint or upgrade."""
     max_author_day_bytes: int = 0
-    """Bytes of statements of one author in a day; 0 for no limit."""
+    """Most bytes of statements by one author in one day. 0 disables the limit."""
 
     def values(self) -> list[int]:
-        """Return the fields in wire order; those of :data:`ADDED_PARAMS` only when they are set."""
+        """Return the fields in encoding order, omitting those in :data:`ADDED_PARAMS` that are zero."""
         numbers = {item.name: int(getattr(self, item.name)) for item in fields(self)}
         return [number for name, number in numbers.items() if number or name not in ADDED_PARAMS]
 
 
 ADDED_PARAMS = frozenset({"max_author_day_bytes"})
-"""Parameters that only a network which begins with protocol version 2 can set."""
+"""Parameters that can be set only in a network that starts with protocol version 2."""
 
 
 _WIDTHS: Mapping[str, int] = MappingProxyType(
@@ -142,10 +144,10 @@ _RANGES: Mapping[str, tuple[int, int]] = MappingProxyType(
 
 
 def check_params(params: Params) -> None:
-    """Refuse parameters under which a network could not work.
+    """Check that each parameter is in range and consistent with the others.
 
     Raises:
-        DecodeError: names the parameter, what is expected and what came.
+        DecodeError: names the parameter, its allowed values and its actual value.
     """
     for name, (least, most) in _RANGES.items():
         value = int(getattr(params, name))
@@ -184,38 +186,38 @@ def check_params(params: Params) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grant:
-    """A role that a key holds from block 1 on."""
+    """A role that the genesis grants to a key, effective from block 1."""
 
     role: Role
     subject: bytes
-    """Ledger key, 32 bytes."""
+    """The 32-byte public key that receives the role."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Genesis:
-    """What block 0 is made from. Its hash is the network id."""
+    """The definition of a network, from which block 0 is built. Its hash is the network id."""
 
     name: str
-    """Name of the network, for people."""
+    """Human-readable name of the network."""
     params: Params
     time_ms: int
-    """Unix time of block 0."""
+    """Unix time of block 0, in milliseconds."""
     administrators: tuple[bytes, ...]
-    """Ledger keys, strictly ascending."""
+    """Public keys of the first administrators, strictly ascending."""
     grants: tuple[Grant, ...]
-    """Further roles, strictly ascending by (role, key); never ``admin``."""
+    """Initial producers and submitters, strictly ascending by (role, key)."""
     version: int = FIRST_VERSION
-    """Protocol version of block 0, and in force until the administrators decide otherwise; a key of ``DRAFTS``."""
+    """Protocol version of block 0, in force until the administrators upgrade it. Must be a key of ``DRAFTS``."""
     signatures: tuple[bytes, ...] = field(default=(), compare=False)
-    """One for each administrator, in their order, purpose ``genesis``; outside the network id."""
+    """Each administrator's signature of the genesis, ordered like ``administrators``. Not part of the network id."""
 
     @property
     def draft(self) -> int:
-        """Number of the draft that the network begins with."""
+        """The draft number of the specification, which encodes the network's initial protocol version."""
         return DRAFTS[self.version]
 
     def unsigned_bytes(self) -> bytes:
-        """Return the canonical bytes that the network id hashes."""
+        """Return the canonical encoding of the genesis without signatures, whose hash is the network id."""
         return pack(
             [
                 GENESIS_TAG,
@@ -234,15 +236,15 @@ class Genesis:
         return _network_id(self)
 
     def encode(self) -> bytes:
-        """Return the stored form: array of unsigned bytes and signatures."""
+        """Return the genesis as it is stored: an array of the unsigned bytes and the signatures."""
         return pack([self.unsigned_bytes(), self.signatures])
 
     @classmethod
     def decode(cls, data: bytes) -> Genesis:
-        """Read and check the stored form, signatures included.
+        """Decode a stored genesis and validate it, including its signatures.
 
         Raises:
-            DecodeError: malformed, or parameters out of range, or a signature that does not verify.
+            DecodeError: it is malformed, a parameter is out of range, or a signature is invalid.
         """
         unsigned, signatures = as_array(unpack(data, max_bytes=MAX_GENESIS_BYTES), "genesis", 2)
         genesis = _read_unsigned(
@@ -256,10 +258,10 @@ class Genesis:
         return genesis
 
     def signed_by(self, *keys: LedgerKey) -> Genesis:
-        """Return the genesis with the administrators' signatures.
+        """Return a copy of the genesis signed by all its administrators.
 
         Raises:
-            DecodeError: the keys are not exactly the administrators'.
+            DecodeError: ``keys`` are not exactly the administrators' keys.
         """
         by_public = {key.public: key for key in keys}
         if tuple(sorted(by_public)) != self.administrators:
@@ -279,7 +281,7 @@ def _network_id(genesis: Genesis) -> bytes:
 
 @lru_cache(maxsize=8)
 def read_known_genesis(data: bytes) -> Genesis:
-    """Return `Genesis.decode`, remembered for the last few: evidence names the same one again and again."""
+    """Decode a genesis like `Genesis.decode`, with a cache, because every proof of a network contains the same one."""
     return Genesis.decode(data)
 
 
@@ -302,7 +304,7 @@ def _read_unsigned(data: bytes, signatures: tuple[bytes, ...]) -> Genesis:
 
 
 def version_of_draft(draft: int) -> int:
-    """Return the protocol version that a network of a draft begins with; DecodeError when it is not known here."""
+    """Return the initial protocol version for a genesis's draft number. Raises DecodeError if it is unknown."""
     for version, known in DRAFTS.items():
         if draft == known:
             return version
@@ -330,10 +332,10 @@ def _read_grant(item: object) -> Grant:
 
 
 def check_genesis(genesis: Genesis) -> None:
-    """Refuse a genesis that is not in canonical order, not signed, or unworkable.
+    """Check that a genesis is in canonical order, has valid parameters and is signed by all administrators.
 
     Raises:
-        DecodeError: names the part, what is expected and what came.
+        DecodeError: names the invalid part, its allowed values and its actual value.
     """
     check_params(genesis.params)
     administrators = genesis.administrators
@@ -363,7 +365,7 @@ def check_genesis(genesis: Genesis) -> None:
 
 
 def check_params_of_version(genesis: Genesis) -> None:
-    """Refuse a parameter that the network's first version does not know; DecodeError."""
+    """Raise DecodeError if the genesis sets a parameter that its initial protocol version does not have."""
     for name in ADDED_PARAMS:
         value = getattr(genesis.params, name)
         if value and not has_second_rules(genesis.version):
@@ -373,7 +375,7 @@ def check_params_of_version(genesis: Genesis) -> None:
 
 
 def check_has_producer(genesis: Genesis) -> None:
-    """Refuse a genesis without anybody who could seal block 1; DecodeError."""
+    """Raise DecodeError if the genesis names no producer, since nobody could then mine block 1."""
     if all(grant.role is not Role.PRODUCER for grant in genesis.grants):
         raise DecodeError("grants", expected="at least one producer, who seals the first block", got="none")
 

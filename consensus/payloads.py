@@ -1,7 +1,7 @@
-"""Payloads: what a statement of each kind says.
+"""The payload of each kind of statement, with its encoding.
 
-Owns the byte form of every payload and the checks that need nothing but the payload itself. It
-knows nothing of the chain: whether a named statement exists is decided in ``apply``.
+Decoding checks only what can be decided from the payload itself. Rules that need the chain, such as whether a
+referenced statement exists, are in :mod:`.apply`. Every class here implements :class:`Payload`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 MAX_PAYLOAD_BYTES = 16 * 2**20
-"""Bound for decoding; the network's own ``max_statement_bytes`` is usually far lower."""
+"""Upper limit on a payload when decoding. A network's own ``max_statement_bytes`` is usually far lower."""
 
 MAX_STAGE_INPUTS = 16
 MAX_STAGE_DETAILS = 64
@@ -56,14 +56,14 @@ _E = TypeVar("_E", bound=IntEnum)
 
 
 class Payload(Protocol):
-    """What all payloads have in common."""
+    """The interface that the payloads of all kinds of statement implement."""
 
     def encode(self) -> bytes:
-        """Return the canonical bytes that the header's payload hash covers."""
+        """Return the canonical encoding, whose hash is in the statement header."""
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read canonical bytes; raises DecodeError."""
+        """Decode a payload. Raises DecodeError unless ``data`` is its canonical encoding."""
 
 
 def _fields(data: bytes, name: str, size: int) -> list[Value]:
@@ -71,7 +71,7 @@ def _fields(data: bytes, name: str, size: int) -> list[Value]:
 
 
 def _fields_with_addition(data: bytes, name: str, size: int) -> tuple[list[Value], list[Value]]:
-    """Return the fields that protocol version 1 knows, and the one that version 2 added if it is there."""
+    """Return a payload's version 1 fields, and a list with the extra version 2 field if it is present."""
     value = unpack(data, max_bytes=MAX_PAYLOAD_BYTES)
     if isinstance(value, list) and len(value) == size + 1 and value[-1] is not None:
         return value[:-1], value[-1:]
@@ -93,22 +93,20 @@ def _hash(value: Value, name: str) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImageBatch:
-    """The records of a batch, travelling detached from the signed header."""
+    """The payload that registers images: one record for each. The signed header commits to it by hash."""
 
     records: Records
     """1 to ``MAX_BATCH_RECORDS`` records."""
     perceptual: bytes | None
-    """32 bytes for each record, or None for a batch that is not public."""
+    """The 32-byte perceptual hashes of all records, concatenated. None if there are none, as in a private batch."""
     seed: bytes | None
-    """The opened batch seed (32 bytes), or None."""
+    """The 32-byte seed from which the batch was generated, or None if it is not disclosed."""
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.records.packed, self.perceptual, self.seed])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         records, perceptual, seed = _fields(data, "image-batch", 3)
         packed = as_bytes(records, "records", max_size=RECORD_BYTES * MAX_BATCH_RECORDS)
         if not packed:
@@ -126,7 +124,7 @@ class ImageBatch:
         return batch
 
     def perceptual_root(self) -> bytes | None:
-        """RFC 6962 root over the 32-byte perceptual hashes, or None without the column."""
+        """Return the RFC 6962 root over the perceptual hashes, or None if the batch has none."""
         if self.perceptual is None:
             return None
         column = split_fixed(
@@ -141,20 +139,18 @@ class Stage:
 
     stage_type: StageType
     artifact: bytes
-    """SHA-256 of what the step made (checkpoint, data set listing, centroids); zeros for none."""
+    """SHA-256 of the step's output (model weights, data set listing, centroids), or zeros if there is none."""
     inputs: tuple[bytes, ...]
-    """Statement ids of the steps (or batches) it used."""
+    """Statement ids of the stages or batches that this step used."""
     name: str
     details: tuple[tuple[str, str], ...]
-    """Facts as (key, value), keys strictly ascending by their UTF-8 bytes."""
+    """Free-form (key, value) pairs, with keys strictly ascending by their UTF-8 bytes."""
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.stage_type, self.artifact, self.inputs, self.name, self.details])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         stage_type, artifact, inputs, name, details = _fields(data, "stage", 5)
         stage = cls(
             stage_type=_enum(StageType, stage_type, "stage type"),
@@ -183,23 +179,22 @@ def _detail(item: Value) -> tuple[str, str]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProposal:
-    """Ask to grant or revoke a role, or for another quorum; counts as its author's approval."""
+    """A proposal to grant or revoke a role, or to change the quorum. It counts as its author's approval."""
 
     action: RoleAction
     role: Role
-    """``admin`` with another quorum."""
+    """The role to grant or revoke. Always ``admin`` in a quorum change."""
     subject: bytes
-    """Ledger key that gains or loses the role; zeros with another quorum."""
+    """Public key that gains or loses the role. All zeros in a quorum change."""
     encryption_key: bytes | None
-    """X25519 public key; with viewer grants only, and always there."""
+    """The viewer's X25519 public key. Required when granting the viewer role, and None otherwise."""
     suspect_since: int | None
-    """With a revocation: the height from which the key's statements are disputed."""
+    """In a revocation of a compromised key, the height from which its statements count as disputed."""
     note: str
     quorum: int | None = None
-    """How many administrators shall decide; with that action only, and always there."""
+    """The new number of administrators who must agree. Required in a quorum change, and None otherwise."""
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         quorum = [] if self.quorum is None else [self.quorum]
         return pack(
             [
@@ -215,7 +210,6 @@ class RoleProposal:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         fields, quorum = _fields_with_addition(data, "role-proposal", 6)
         action, role, subject, encryption_key, suspect_since, note = fields
         proposal = cls(
@@ -258,31 +252,27 @@ class RoleApproval:
     """Statement id of the role proposal."""
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.proposal])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         (proposal,) = _fields(data, "role-approval", 1)
         return cls(proposal=_hash(proposal, "proposal"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyRotate:
-    """Hand all roles of the author's key to a new key, which signs its consent."""
+    """Transfers all roles of the author's key to a new key, which signs its consent."""
 
     new_key: bytes
     consent: bytes
-    """Signature by the new key, purpose ``key-rotate``, over the old key."""
+    """The new key's signature over the old public key, with purpose ``key-rotate``."""
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.new_key, self.consent])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         new_key, consent = _fields(data, "key-rotate", 2)
         return cls(
             new_key=_hash(new_key, "new key"), consent=as_bytes(consent, "consent", size=SIGNATURE_BYTES)
@@ -297,20 +287,18 @@ class ViewGrant:
     viewer: bytes
     wrapped_key: bytes
     until_height: int | None = None
-    """Since protocol version 2: the last block for which it holds; None for a grant without an end."""
+    """Last height at which the grant is valid, or None if it never expires. Since protocol version 2."""
 
     def has_ended(self, height: int) -> bool:
-        """Tell whether the grant no longer holds for block ``height``."""
+        """Return whether the grant has expired at block ``height``."""
         return self.until_height is not None and height > self.until_height
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         end = [] if self.until_height is None else [self.until_height]
         return pack([self.batch, self.viewer, self.wrapped_key, *end])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         (batch, viewer, wrapped_key), end = _fields_with_addition(data, "view-grant", 3)
         return cls(
             batch=_hash(batch, "batch"),
@@ -322,19 +310,17 @@ class ViewGrant:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retract:
-    """Withdraw a batch, a stage, or one record of a batch. Nothing is removed from the chain."""
+    """Withdraws a batch, a stage, or one record of a batch. Nothing is removed from the chain."""
 
     target: bytes
     record: int | None
     reason: str
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.target, self.record, self.reason])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         target, record, reason = _fields(data, "retract", 3)
         return cls(
             target=_hash(target, "target"),
@@ -345,7 +331,7 @@ class Retract:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Attestation:
-    """An auditor says that it rendered this record again and got the same pixels."""
+    """An auditor's claim that it generated a registered image again and got the same pixels."""
 
     batch: bytes
     record: int
@@ -353,12 +339,10 @@ class Attestation:
     note: str
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.batch, self.record, self.pixel_hash, self.note])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         batch, record, pixel_hash, note = _fields(data, "attestation", 4)
         return cls(
             batch=_hash(batch, "batch"),
@@ -370,53 +354,47 @@ class Attestation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Checkpoint:
-    """An administrator vouches for the block at a height; binding once m of them did."""
+    """An administrator's vote to make a block final. It takes effect once a quorum has voted for that block."""
 
     height: int
     block_hash: bytes
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.height, self.block_hash])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         height, block_hash = _fields(data, "checkpoint", 2)
         return cls(height=as_uint(height, "height", U64), block_hash=_hash(block_hash, "block hash"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cancel:
-    """Use up a sequence number without saying anything."""
+    """A payload with no effect on the state, except that it uses up a sequence number."""
 
     note: str
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.note])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         (note,) = _fields(data, "cancel", 1)
         return cls(note=as_text(note, "note", max_bytes=MAX_NOTE_BYTES))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProtocolUpgrade:
-    """An administrator asks for protocol ``version`` from ``activation_height`` on."""
+    """An administrator's vote to switch to protocol ``version`` at ``activation_height``."""
 
     version: int
     activation_height: int
 
     def encode(self) -> bytes:
-        """See :class:`Payload`."""
         return pack([self.version, self.activation_height])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """See :class:`Payload`."""
         version, activation_height = _fields(data, "protocol-upgrade", 2)
         return cls(
             version=as_uint(version, "version", U32),
@@ -453,16 +431,16 @@ PAYLOADS: Mapping[Kind, type[AnyPayload]] = MappingProxyType(
         Kind.PROTOCOL_UPGRADE: ProtocolUpgrade,
     }
 )
-"""The payload type of every kind."""
+"""The payload class for each kind of statement."""
 
 
 def decode_payload(kind: Kind, data: bytes) -> AnyPayload:
-    """Read the payload of a statement of ``kind``; raises DecodeError."""
+    """Decode the payload of a statement of ``kind``. Raises DecodeError if it is malformed."""
     return PAYLOADS[kind].decode(data)
 
 
 def first_version(payload: AnyPayload) -> int:
-    """Return the protocol version from which on a block may hold a payload."""
+    """Return the lowest protocol version that allows this payload."""
     is_second = (isinstance(payload, ViewGrant) and payload.until_height is not None) or (
         isinstance(payload, RoleProposal) and payload.quorum is not None
     )

@@ -1,6 +1,7 @@
-"""What authors ask nodes to do with image files: not to publish them, or to erase them.
+"""Requests from authors to nodes about image files: to leave them unpublished, or to erase them.
 
-Both requests travel in fields that no rule of validity reads, so they need no protocol version.
+Both requests are carried in free-text fields that no validity rule reads, so they work under every protocol
+version.
 
 Source: ``docs/protocol.md``, section "Requests about files".
 """
@@ -17,37 +18,37 @@ if TYPE_CHECKING:
     from .payloads import AnyPayload, Cancel
 
 UNPUBLISHED_DETAIL: Final = ("files", "unpublished")
-"""In the details of a training stage: the files of the public batches that name it as their model are not published."""
+"""A detail of a training stage that asks nodes not to publish the files of public batches from that model."""
 
 ERASURE_TAG: Final = "facechain-erase/1"
 _ERASURE: Final = re.compile(rf"{ERASURE_TAG} ([0-9a-f]{{64}})(?: (0|[1-9][0-9]{{0,6}}))?")
 
 
 class Publication(StrEnum):
-    """How much of its images a batch makes public."""
+    """How much of a batch's images its author makes public."""
 
     PUBLISHED = "published"
-    """Hashes, perceptual hashes and the files."""
+    """The hashes, the perceptual hashes and the image files are public."""
     UNPUBLISHED = "unpublished"
-    """Hashes and perceptual hashes."""
+    """The hashes and perceptual hashes are public, but the image files are not."""
     PRIVATE = "private"
-    """Hashes, and the files only if they are encrypted."""
+    """Only the hashes are public. Image files are shared only if they are encrypted."""
 
     @property
     def openness(self) -> int:
-        """Higher for the choice that makes more public."""
+        """A rank for comparing choices: 0 for private, 1 for unpublished, 2 for published."""
         return (Publication.PRIVATE, Publication.UNPUBLISHED, Publication.PUBLISHED).index(self)
 
     @classmethod
     def of(cls, *, public: bool, model_details: Iterable[tuple[str, str]]) -> Publication:
-        """Return the choice that a batch header and the details of its model's stage express."""
+        """Derive a batch's publication choice from its ``public`` flag and the details of its training stage."""
         if not public:
             return cls.PRIVATE
         return cls.UNPUBLISHED if is_unpublished(model_details) else cls.PUBLISHED
 
 
 class FileState(StrEnum):
-    """What nodes do with a registered file: what its author chose, unless it was withdrawn or erased since."""
+    """How nodes treat a registered image file: as its author chose, unless it has been withdrawn or erased."""
 
     PUBLISHED = "published"
     UNPUBLISHED = "unpublished"
@@ -57,26 +58,26 @@ class FileState(StrEnum):
 
     @property
     def is_withheld(self) -> bool:
-        """Whether nodes neither accept, fetch nor serve it. They do pass on the encrypted file of a private batch."""
+        """Whether nodes refuse to accept, fetch or serve the file. Encrypted files of private batches are relayed."""
         return self not in {FileState.PUBLISHED, FileState.PRIVATE}
 
 
 def is_unpublished(details: Iterable[tuple[str, str]]) -> bool:
-    """Tell whether the details of a training stage keep the files of its batches unpublished."""
+    """Return whether a training stage's details ask that the files of its batches stay unpublished."""
     return UNPUBLISHED_DETAIL in details
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Erasure:
-    """A request to delete the files of a batch, or of one of its records. It is the note of a ``cancel`` statement."""
+    """A request to delete the files of a batch or of one record. It is sent as the note of a ``cancel`` statement."""
 
     batch: bytes
     """Statement id of the batch."""
     record: int | None = None
-    """None for all records."""
+    """Index of the record whose file is to be deleted, or None for the whole batch."""
 
     def payload(self) -> Cancel:
-        """Return the payload that carries the request."""
+        """Return the ``cancel`` payload that carries this erasure request."""
         from .payloads import Cancel  # noqa: PLC0415 - every command loads this module, and few need the encoding
 
         record = "" if self.record is None else f" {self.record}"
@@ -84,7 +85,7 @@ class Erasure:
 
     @classmethod
     def read(cls, payload: AnyPayload) -> Self | None:
-        """Return the request in a payload; None for every other payload or note."""
+        """Return the erasure request in a payload, or None if the payload is not one."""
         from .payloads import Cancel  # noqa: PLC0415 - as above
 
         found = _ERASURE.fullmatch(payload.note) if isinstance(payload, Cancel) else None

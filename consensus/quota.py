@@ -1,7 +1,7 @@
-"""How much of everybody's disk one author may fill in a day.
+"""The daily quota, which limits how many bytes one author can add to the chain.
 
-Owns the count. It stands in the state beside the author's next sequence number, so it costs no entry of its own, and the
-author's next day takes its place.
+An author's usage is stored in the same state entry as its sequence number and is overwritten each day, so it
+does not make the state grow.
 
 Source: ``docs/protocol.md``, section "Version 2".
 """
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from .statement import Statement
 
 BULKY: Final = frozenset({Kind.IMAGE_BATCH, Kind.STAGE})
-"""Kinds that have to wait once the quota is used up."""
+"""Kinds of statement that are rejected as soon as the author's daily quota is used up."""
 
 SPARE_BYTES: Final = 2**20
-"""For all other kinds beyond it: an image can be withdrawn, or a key rotated, on any day."""
+"""Allowance above the daily quota for other statements, so that an author can still withdraw or rotate a key."""
 
 _HOUR_MS: Final = 3_600_000
 _LAYOUT: Final = struct.Struct(">QQ")
@@ -32,23 +32,22 @@ _LAYOUT: Final = struct.Struct(">QQ")
 
 @dataclass(frozen=True, slots=True)
 class AuthorDay:
-    """What an author said since its day began: with its first statement after the day before."""
+    """An author's quota usage in its current day, which starts with its first statement after the last day ended."""
 
     first_height: int
     size_bytes: int
 
     def encode(self) -> bytes:
-        """Return what follows the sequence number in the author's entry."""
+        """Return the 16 bytes that are stored after the author's sequence number."""
         return _LAYOUT.pack(self.first_height, self.size_bytes)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote."""
         return cls(*_LAYOUT.unpack(data))
 
 
 def count_statement(day: AuthorDay | None, statement: Statement, height: int, params: Params) -> AuthorDay:
-    """Return the author's day after one more statement, in block ``height``.
+    """Return the author's daily quota usage after adding a statement in block ``height``.
 
     Raises:
         RuleViolation: author-quota.

@@ -1,8 +1,10 @@
-"""The runs of the record index: which blocks' records are sorted together, and what the chain commits to of each.
+"""The record index: the chain's commitment to all registered pixel hashes, which makes absence provable.
 
-Owns the rule by which runs become one, the Merkle tree over a run's pixel hashes, and the root over all runs. A run
-covers a range of heights. Everything is a function of the heights and records of the chain alone. The hashes stay with
-whoever keeps the records; absence under these roots is proven in :mod:`.absence`.
+The index is organised like a log-structured merge tree. Each block with records adds a *run*, a sorted list
+of pixel hashes with a Merkle tree over it. Eight adjacent runs of one level merge into one run of the next,
+so each run covers a range of heights. The state stores only each run's root and a hash chain over all runs;
+the node's store keeps the hashes themselves. The result depends only on the chain's heights and records.
+Proofs of absence against these roots are in :mod:`.audit.absence`.
 
 Source: ``docs/protocol.md``, section "Record index"; ``docs/adr/0018-proof-of-absence.md``.
 """
@@ -20,20 +22,20 @@ from .base.hashing import HASH_BYTES, tagged_hash
 from .base.kv import MissingNode, Nodes
 
 FAN: Final = 8
-"""Runs of one level that become one of the next."""
+"""Number of sorted runs of one level that are merged into one run of the next level."""
 
 MAX_RUN_ROWS: Final = 3 << 18
-"""Records up to which runs are merged: bounds the pause and the memory of the block that merges."""
+"""Most records in a merged run. This limits the time and memory that a merge adds to validating a block."""
 
 LEAF_HASHES: Final = 16
-"""Pixel hashes that a leaf begins with; the first of the next leaf follows, so that a gap has both its ends in one."""
+"""Pixel hashes per Merkle leaf. A leaf also repeats the next leaf's first hash, so any two neighbours share a leaf."""
 
 LEAF_BYTES_MAX: Final = (LEAF_HASHES + 1) * HASH_BYTES
 
 INDEX_TAG: Final = "facechain/record-index/v1"
 
 EMPTY_ROOT: Final = merkle.EMPTY_ROOT
-"""Root of a chain without records, and of every chain whose rules do not commit to them."""
+"""Root of the record index when there are no records, and always under protocol version 1."""
 
 _SIZE_KEY: Final = b"size"
 _SIZE_BYTES: Final = 4
@@ -44,33 +46,32 @@ ENTRY_BYTES: Final = _ENTRY.size
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """Records of a range of blocks, to be sorted together."""
+    """Describes a sorted run of the record index: the image records of a range of blocks."""
 
     level: int
     first: int
-    """Height of the first block whose records are in it."""
+    """Height of the first block whose records are in the run."""
     last: int
-    """Height of the last block whose records are in it."""
+    """Height of the last block whose records are in the run."""
     rows: int
 
     @classmethod
     def of_block(cls, height: int, rows: int) -> Self:
-        """Return the run that a block adds."""
+        """Return the level 0 run for the records of a single block."""
         return cls(level=0, first=height, last=height, rows=rows)
 
     @classmethod
     def over(cls, group: Sequence[Run]) -> Self:
-        """Return the run that a group of adjacent runs becomes."""
+        """Return the run that results from merging a group of adjacent runs."""
         rows = sum(run.rows for run in group)
         return cls(level=group[0].level + 1, first=group[0].first, last=group[-1].last, rows=rows)
 
     def __str__(self) -> str:
-        """Name the run for a person."""
         return f"run of heights {self.first} to {self.last}"
 
 
 def is_due(group: Sequence[Run]) -> bool:
-    """Tell whether the last `FAN` runs are to become one."""
+    """Return whether these runs must be merged: there are `FAN` of one level, and the result is not too large."""
     return (
         len(group) == FAN
         and all(run.level == group[0].level for run in group)
@@ -80,57 +81,57 @@ def is_due(group: Sequence[Run]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class RootedRun:
-    """A run and the Merkle root over its pixel hashes."""
+    """A run of the record index, with the Merkle root over its pixel hashes."""
 
     run: Run
     root: bytes
 
     def encode(self) -> bytes:
-        """Return level u8, first and last height u64, rows u64, root."""
+        """Encode the run as level (u8), first height, last height and record count (u64 each), and root."""
         run = self.run
         return _ENTRY.pack(run.level, run.first, run.last, run.rows, self.root)
 
     @classmethod
     def decode(cls, data: bytes) -> RootedRun:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a run and its root. Raises DecodeError if the length is wrong."""
         if len(data) != ENTRY_BYTES:
             raise DecodeError("run", expected=f"{ENTRY_BYTES} bytes", got=f"{len(data)} bytes")
         level, first, last, rows, root = _ENTRY.unpack(data)
         return cls(Run(level=level, first=first, last=last, rows=rows), root)
 
 
-# The tree over the hashes of a run.
+# The Merkle tree over the hashes of one run.
 
 
 def leaf_count(rows: int) -> int:
-    """Return how many leaves a run of so many records has."""
+    """Return the number of Merkle leaves in a run of ``rows`` records."""
     return -(-rows // LEAF_HASHES)
 
 
 def leaf_hashes(hashes: bytes) -> list[bytes]:
-    """Return the leaf hashes over a run's pixel hashes, joined in ascending order."""
+    """Return the Merkle leaf hashes for a run's pixel hashes, which are given sorted and concatenated."""
     step = LEAF_HASHES * HASH_BYTES
     return [merkle.leaf_hash(hashes[start : start + LEAF_BYTES_MAX]) for start in range(0, len(hashes), step)]
 
 
 def run_root(hashes: bytes) -> bytes:
-    """Return the root over a run's pixel hashes, joined in ascending order, each as often as it is registered."""
+    """Return the Merkle root of a run's pixel hashes, given sorted and concatenated, with duplicates included."""
     return merkle.root(leaf_hashes(hashes))
 
 
 def sorted_hashes(hashes: Iterable[bytes]) -> bytes:
-    """Return pixel hashes as a run has them."""
+    """Sort and concatenate pixel hashes, which is the form in which a run stores them."""
     return b"".join(sorted(hashes))
 
 
-# All runs of a chain.
+# The commitment to all runs of a chain.
 
 
 class RunSource(Protocol):
-    """Whoever keeps the records of the blocks below the one that is being connected."""
+    """Provides the sorted runs of image records for all blocks before the one being connected."""
 
     def runs(self) -> Sequence[Run]:
-        """Return the runs of all those blocks, merged as far as they are due, oldest first."""
+        """Return the runs of all earlier blocks, oldest first, with every merge that is due already applied."""
         ...
 
     def root(self, run: Run) -> bytes:
@@ -139,24 +140,23 @@ class RunSource(Protocol):
 
 
 class NoRuns:
-    """A source for whoever keeps no records: good for chains whose records were never merged."""
+    """A `RunSource` for callers that store no records. It works only as long as no runs need merging."""
 
     def runs(self) -> Sequence[Run]:
-        """Return nothing."""
         return ()
 
     def root(self, run: Run) -> bytes:
-        """Raise MissingNode."""
+        """Always raise MissingNode, because this source has no records to compute a root from."""
         raise MissingNode(f"record index: expected the records of the {run}, got nothing that keeps them")
 
 
 def extend(root: bytes, run: RootedRun) -> bytes:
-    """Return the root over some runs and one more, from the root over the former."""
+    """Return the record index root after appending ``run`` to the runs that ``root`` commits to."""
     return tagged_hash(INDEX_TAG, root, run.encode())
 
 
 def index_root(runs: Iterable[RootedRun]) -> bytes:
-    """Return the root over the runs of a chain, oldest first."""
+    """Return the record index root for all runs of a chain, given oldest first."""
     root = EMPTY_ROOT
     for run in runs:
         root = extend(root, run)
@@ -164,7 +164,7 @@ def index_root(runs: Iterable[RootedRun]) -> bytes:
 
 
 def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield what a :class:`RunStack` stores of all runs of a chain, oldest first, in ascending order of the keys."""
+    """Yield the (key, value) pairs that a :class:`RunStack` stores for these runs (oldest first), in key order."""
     root, size = EMPTY_ROOT, 0
     for run in runs:
         root = extend(root, run)
@@ -175,10 +175,10 @@ def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
 
 
 class RunStack:
-    """The runs that a state commits to, each stored with the root over it and those before it."""
+    """The list of sorted record runs in the chain state. Each is stored with the index root up to that run."""
 
     def __init__(self, nodes: Nodes) -> None:
-        """Look at the bucket of a state."""
+        """Use ``nodes``, the state's record index bucket, as storage."""
         self._nodes = nodes
 
     @property
@@ -187,22 +187,23 @@ class RunStack:
         return int.from_bytes(self._nodes.get(_SIZE_KEY) or b"", "big")
 
     def root(self) -> bytes:
-        """Return the root over all runs; raises MissingNode."""
+        """Return the root over all runs. Raises MissingNode if the stored data is damaged."""
         return self._root_at(self.size)
 
     def runs(self) -> tuple[RootedRun, ...]:
-        """Return all runs, oldest first; raises MissingNode."""
+        """Return all runs, oldest first. Raises MissingNode if the stored data is damaged."""
         return tuple(self._at(position) for position in range(self.size))
 
     def fill(self, source: RunSource) -> None:
-        """Begin with all runs of a source: the records of blocks whose rules did not commit to them."""
+        """Initialise the index with the runs of all earlier blocks, when protocol version 2 activates."""
         for key, value in stack_rows(RootedRun(run, source.root(run)) for run in source.runs()):
             self._nodes.put(key, value)
 
     def add(self, height: int, hashes: bytes, source: RunSource) -> None:
-        """Merge what was due after the block before, then add a block's pixel hashes (joined, ascending).
+        """Apply the merges that are due, then append a run of one block's pixel hashes (sorted and concatenated).
 
-        So the merged hashes are those of earlier blocks alone, which a source has in order already.
+        Merging first means that only hashes of earlier blocks are merged, and ``source`` has already sorted
+        those.
         """
         position = self.size
         tail: list[Run] = []
@@ -221,7 +222,7 @@ class RunStack:
             self._replace(kept - 1, [RootedRun(tail[-1], source.root(tail[-1])), own])
 
     def _replace(self, position: int, runs: Sequence[RootedRun]) -> None:
-        """Put runs at a position, in place of all that is there and above."""
+        """Replace all runs from ``position`` onwards with ``runs``."""
         root, size = self._root_at(position), self.size
         for number, run in enumerate(runs, start=position):
             root = extend(root, run)

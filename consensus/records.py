@@ -1,7 +1,7 @@
-"""Records: what the chain keeps of one image, 70 bytes each.
+"""Image records: the 70 bytes that the chain stores for each registered image.
 
-Owns the packed form. A batch is one packed array, so that hundreds of thousands of images cost no
-per-image object; :class:`Records` gives single records, leaves and proofs from it.
+A batch keeps its records in one packed byte string, so hundreds of thousands of images need no Python object
+each. :class:`Records` extracts single records, Merkle leaves and inclusion proofs from it.
 
 Source: ``docs/protocol.md``, section "Records".
 """
@@ -31,13 +31,13 @@ class Record:
     """One registered image."""
 
     pixel_hash: bytes
-    """32 bytes; see :func:`facechain.media.pixels.image.pixel_hash`."""
+    """SHA-256 of the image's size and pixels; see :func:`facechain.media.pixels.image.pixel_hash`."""
     file_hash: bytes
-    """32 bytes; SHA-256 of the registered file."""
+    """SHA-256 of the registered file's bytes."""
     generator_index: int
-    """u32; with the batch seed it gives the latent vector."""
+    """Index (u32) that determines the image's latent vector, together with the batch seed."""
     cluster: int
-    """u16; :data:`NO_CLUSTER` when the batch was not clustered."""
+    """The image's k-means cluster (u16), or :data:`NO_CLUSTER` if the batch was not clustered."""
 
     def encode(self) -> bytes:
         """Return the 70 bytes: pixel hash, file hash, index (u32), cluster (u16), big-endian."""
@@ -45,10 +45,10 @@ class Record:
 
     @classmethod
     def decode(cls, data: bytes) -> Record:
-        """Read 70 bytes; every bit pattern is a record.
+        """Decode a record. Any 70 bytes decode successfully.
 
         Raises:
-            DecodeError: not 70 bytes.
+            DecodeError: ``data`` is not 70 bytes long.
         """
         if len(data) != RECORD_BYTES:
             raise DecodeError("record", expected=f"{RECORD_BYTES} bytes", got=f"{len(data)} bytes")
@@ -63,7 +63,7 @@ class Records:
     packed: bytes
 
     def __post_init__(self) -> None:
-        """Refuse a length that is not a whole number of records."""
+        """Raise DecodeError unless the length is a whole number of records."""
         if len(self.packed) % RECORD_BYTES:
             raise DecodeError(
                 "records", expected=f"a multiple of {RECORD_BYTES} bytes", got=f"{len(self.packed)} bytes"
@@ -71,11 +71,10 @@ class Records:
 
     @classmethod
     def of(cls, records: Iterable[Record]) -> Records:
-        """Pack single records."""
+        """Pack individual records into one array."""
         return cls(b"".join(record.encode() for record in records))
 
     def __len__(self) -> int:
-        """Number of records."""
         return len(self.packed) // RECORD_BYTES
 
     def __getitem__(self, index: int) -> Record:
@@ -83,7 +82,6 @@ class Records:
         return Record.decode(self.raw(index))
 
     def __iter__(self) -> Iterator[Record]:
-        """Yield the records in order."""
         return (self[index] for index in range(len(self)))
 
     def pixel_hashes(self) -> Iterator[bytes]:
@@ -117,5 +115,5 @@ class Records:
         return inclusion_proof(self.leaf_hashes(), index)
 
     def tree(self) -> Tree:
-        """Return the tree under the records root, for whoever proves many records."""
+        """Return the whole Merkle tree over the records, which is faster than `prove` for many proofs."""
         return Tree(self.leaf_hashes())

@@ -1,6 +1,7 @@
-"""Which bits the next header must carry: ASERT in integers, or a fixed number of zero hex digits.
+"""Difficulty adjustment: computes the proof-of-work target that the next header must have.
 
-Owns the two formulas. Where the anchor is and which rule a network uses are parameters of the network.
+A network uses either ASERT, in integer arithmetic, or a fixed number of leading zero hex digits. This module
+has only the two formulas; :func:`.validation.next_bits` chooses one and supplies the anchor block.
 
 Source: "ASERT Difficulty Adjustment Algorithm (aserti3-2d)", Bitcoin Cash upgrade specification 2020-11-15.
 """
@@ -12,7 +13,7 @@ from typing import Final
 from .work import bits_to_target, target_to_bits
 
 RADIX_BITS: Final = 16
-"""The exponent is a fixed-point number with 16 fractional bits."""
+"""Fractional bits of the fixed-point exponent in the ASERT formula."""
 
 MAX_HEX_DIGITS: Final = 64
 """A hash has 64 hex digits."""
@@ -36,15 +37,16 @@ def asert_bits(
     height_delta: int,
     pow_limit_bits: int,
 ) -> int:
-    """Return the bits of the block that follows block `b`, with `b` as new as the chain's tip.
+    """Return the compact target of the block after the tip, by the ASERT difficulty algorithm.
 
-    `time_delta_ms`: time of `b` minus the time of the anchor's parent, as a signed number. A network whose
-    anchor has no parent that was mined takes the anchor's time minus `spacing_ms` in its place.
-    `height_delta`: height of `b` minus the anchor's height (0 when `b` is the anchor).
-    target = anchor target · 2^((time_delta - spacing · (height_delta + 1)) / half_life), kept in 1..pow limit.
-    Milliseconds or seconds give the same result as long as all three are in the same unit.
+    target = anchor target · 2^((time_delta - spacing · (height_delta + 1)) / half_life), clamped to 1..pow
+    limit.
 
-    ValueError when spacing or half-life is not positive; raises as `bits_to_target` for bad bits.
+    `time_delta_ms` is the tip's time minus the time of the anchor's parent, and may be negative. If the
+    anchor has no mined parent, use the anchor's time minus `spacing_ms`. `height_delta` is the tip's height
+    minus the anchor's. Any time unit gives the same result, provided that all three times use it.
+
+    Raises ValueError if the spacing or half-life is not positive, and the errors of `bits_to_target`.
     """
     if spacing_ms <= 0 or half_life_ms <= 0:
         raise ValueError(f"spacing and half-life: expected positive, got {spacing_ms} and {half_life_ms}")
@@ -69,9 +71,10 @@ def asert_bits(
 
 
 def fixed_bits(hex_digits: int) -> int:
-    """Return the bits of target 16^(64 - n): hashes below it start with n = `hex_digits` zero hex digits.
+    """Return the compact target that requires block hashes to start with `hex_digits` zero hex digits.
 
-    A power of two has an exact compact form. ValueError unless 1 <= n <= 64.
+    The target is 16^(64 - hex_digits), a power of two, so its compact form is exact. Raises ValueError unless
+    `hex_digits` is 1 to 64.
     """
     if not 1 <= hex_digits <= MAX_HEX_DIGITS:
         raise ValueError(f"leading zero hex digits: expected 1 to {MAX_HEX_DIGITS}, got {hex_digits}")

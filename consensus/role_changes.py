@@ -1,7 +1,7 @@
-"""Who may do what from the next block on: role proposals, approvals and rotated keys.
+"""The part of the state transition that changes roles: proposals, approvals and key rotations.
 
-Owns the effects of these statements on the state, and the count of administrators that a decision needs. Whether the
-author may say them is for :mod:`.apply`.
+This module applies these statements and decides whether a quorum of administrators has agreed. Changes take
+effect in the next block. :mod:`.apply` checks beforehand that the author may sign the statement.
 
 Source: ``docs/protocol.md``, sections "State transition" and "Version 2".
 """
@@ -26,24 +26,24 @@ if TYPE_CHECKING:
     from .statement import Statement
 
 REVOCATION_DAYS: Final = 7
-"""For so long after an administrator asked to revoke a role, the key cannot be rotated."""
+"""Days for which a key cannot be rotated after an administrator has asked to revoke one of its roles."""
 
 
 class RoleChanges:
-    """What a block changes of roles, on top of its parent's state."""
+    """Applies one block's role changes on top of the parent block's state."""
 
     def __init__(self, reader: StateReader, params: Params, *, height: int, sealer: bytes | None) -> None:
-        """Start block ``height`` on the state after its parent; ``sealer`` will seal it, None while nobody knows."""
+        """Start block ``height`` on its parent's state. ``sealer`` is its producer's key, or None if unknown."""
         self.params = params
         self.height = height
         self.parent: StateView = FixedView(reader)
         self.state = State(reader)
         self._sealer = sealer
-        """Who has the sealing key's producer role at this point of the block."""
+        """The key of this block's producer, updated if a statement in the block rotates it."""
 
     @property
     def version(self) -> int:
-        """The protocol version of the block, by the parent's state; see ``upgrade.has_second_rules``."""
+        """The block's protocol version, according to the upgrade schedule in the parent's state."""
         return self.parent.schedule().version_at(self.height)
 
     def role_proposal(self, statement: Statement, payload: RoleProposal) -> None:
@@ -80,16 +80,17 @@ class RoleChanges:
             self.state.put_revocation(payload.subject, self.height)
 
     def _has_quorum(self, keys: Iterable[bytes]) -> bool:
-        """Count the keys that are administrators under the parent's state."""
+        """Return whether ``keys`` include a quorum of the administrators in the parent's state."""
         return len(set(keys) & set(self.parent.administrators())) >= self._quorum_of(self.parent)
 
     def _quorum_of(self, state: StateView) -> int:
         return state.quorum() or self.params.quorum
 
     def _change_quorum(self, quorum: int) -> None:
-        """With half of the administrators, two halves could each decide; with more than there are, nobody could.
+        """Set a new quorum. It must be a majority, so that two halves cannot both decide, and be reachable.
 
-        One change in a block: so proposals tell which quorum holds after each block.
+        Only one change is allowed per block, so that the proposals alone determine the quorum after each
+        block.
         """
         count = len(self.state.administrators())
         if not count // 2 < quorum <= count:
@@ -160,16 +161,16 @@ class RoleChanges:
         if self._sealer == statement.author:
             self._sealer = payload.new_key
         day = self.state.author_day(statement.author)
-        if day is not None:  # a new key does not begin a new day
+        if day is not None:  # rotating a key does not reset the daily quota
             self.state.put_sequence(payload.new_key, self.state.next_sequence(payload.new_key), day)
 
     def _check_new_key(self, key: bytes) -> None:
-        """A key of mixed order could not use its role: libraries differ on its signatures."""
+        """Reject an Ed25519 key of mixed order, because libraries disagree about whether its signatures are valid."""
         if has_second_rules(self.version) and not has_prime_order(key):
             raise RuleViolation("state-conflict", expected="a key of prime order", got=key.hex())
 
     def _check_no_revocation(self, key: bytes) -> None:
-        """A key that administrators are about to take a role from does not run from them to a new one."""
+        """Reject the rotation of a key with a recent revocation proposal, which rotating would let it escape."""
         asked = self.state.revocation(key)
         free = asked + blocks_of_days(REVOCATION_DAYS, self.params.spacing_ms)
         if asked and self.height < free:
@@ -180,7 +181,7 @@ class RoleChanges:
             )
 
     def _check_share_of_rotation(self, held_blocks: int) -> None:
-        """A fresh key seals a fresh share: one new key a window, or rotation would lift the limit."""
+        """Allow a producer one key rotation per window, or it could evade its share of blocks by using new keys."""
         wanted = self.params.producer_window if self.params.producer_share else 0
         if held_blocks < wanted:
             raise RuleViolation(

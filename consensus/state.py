@@ -1,9 +1,9 @@
-"""The chain state: who may do what, who said how much, which statements can be referred to.
+"""The chain state: roles, sequence numbers, checkpoints, and the stages and batches that can be referenced.
 
-Owns the keys and values of the state buckets and the state root over them. Every entry of the
-four mapped parts (parameters, roles, sequences, stages) is also a leaf of a sparse Merkle tree;
-:meth:`State.root` brings the trees up to date with the entries that were changed. Role entries keep
-all height intervals, so a proof under today's root tells who was authorised at any height.
+This module defines the keys and values in each bucket of the state, and computes the state root. Every entry
+in the parameters, roles, sequences and stages buckets is also a leaf of that bucket's sparse Merkle tree,
+which :meth:`State.root` updates. A role entry keeps every height interval in which the role was held, so a
+proof against the current root shows who was authorised at any earlier height.
 
 Source: ``docs/protocol.md``, section "State".
 """
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 HASH_BYTES = 32
 OPEN_END = 2**64 - 1
-"""Upper end of an interval that nobody has closed."""
+"""End height of a role's interval while the role has not been revoked."""
 
 MAX_ENTRY_BYTES = 65_536
 MAX_INTERVALS = 1_024
@@ -45,13 +45,13 @@ TREES: Mapping[Bucket, Bucket] = MappingProxyType(
         Bucket.STAGES: Bucket.STAGES_TREE,
     }
 )
-"""The mapped parts and the buckets of their trees."""
+"""Maps each key-value bucket of the state to the bucket that stores its sparse Merkle tree."""
 
 SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
-"""Names under the state root, in leaf order."""
+"""Names of the six sub-roots that are hashed into the state root, in leaf order."""
 
 EMPTY_INDEX_ROOT = record_runs.EMPTY_ROOT
-"""The ``index`` sub-root without records, and under protocol version 1."""
+"""The ``index`` sub-root when there are no records, and always under protocol version 1."""
 
 _ROLE, _ADMINS, _PROPOSAL, _REVOCATION = b"r", b"a", b"p", b"s"
 _ENDORSEMENT, _CHECKPOINT, _PARAMS, _UPGRADE, _SCHEDULE = b"e", b"c", b"n", b"u", b"v"
@@ -60,18 +60,18 @@ _SEQUENCE_BYTES = 8
 _WITHDRAWN, _ATTESTED = b"w", b"t"
 
 CHECKPOINT_KEY = _CHECKPOINT
-"""Key in bucket PARAMETERS of the highest checkpoint: height u64 big-endian and block hash."""
+"""Key of the highest checkpoint in bucket PARAMETERS. The value is its height (big-endian u64) and block hash."""
 
 ADMINISTRATORS_KEY = _ADMINS
-"""Key in bucket ROLES of the administrators after a block: joined keys, ascending, and the quorum if it was changed."""
+"""Key of the administrators in bucket ROLES. The value is their sorted keys, then a quorum byte if it changed."""
 
 ENDORSEMENTS_PREFIX = _ENDORSEMENT
-"""Start of every :func:`endorsement_key`."""
+"""Common prefix of the state keys that store checkpoint votes; see :func:`endorsement_key`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleEntry:
-    """All that the chain knows of one (role, key)."""
+    """The history of one role of one key, as stored in the chain state."""
 
     intervals: tuple[tuple[int, int], ...]
     """Half-open height intervals [from, until) in which the role was held, ascending."""
@@ -81,21 +81,20 @@ class RoleEntry:
     """Height from which the key's statements are disputed."""
 
     def holds_at(self, height: int) -> bool:
-        """Tell whether the role gives authority for block ``height``."""
+        """Return whether the key has this role at block ``height``."""
         return any(start <= height < until for start, until in self.intervals)
 
     @property
     def is_open(self) -> bool:
-        """Tell whether the last interval has no end."""
+        """Whether the role has been granted and not revoked since."""
         return bool(self.intervals) and self.intervals[-1][1] == OPEN_END
 
     def encode(self) -> bytes:
-        """Return the canonical value."""
         return pack([self.intervals, self.encryption_key, self.suspect_since])
 
     @classmethod
     def decode(cls, data: bytes) -> RoleEntry:
-        """Read a value; raises DecodeError."""
+        """Decode a stored role entry. Raises DecodeError if it is malformed."""
         parts = as_array(unpack(data, max_bytes=MAX_ENTRY_BYTES, max_items=MAX_INTERVALS), "role entry", 3)
         return cls(
             intervals=tuple(
@@ -113,28 +112,27 @@ class RoleEntry:
 
 
 _role_entry = lru_cache(maxsize=256)(RoleEntry.decode)
-"""Every block and every statement asks for the same few entries."""
+"""Cached decoder, because every block and statement reads the same few role entries."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProposalEntry:
-    """A role proposal and who approved it."""
+    """A role proposal and its approvals, as stored in the chain state."""
 
     payload: bytes
     """The proposal's payload bytes."""
     height: int
     approvals: tuple[bytes, ...]
-    """Administrators, in the order of approval; the proposer first."""
+    """Keys of the administrators who approved, in order, starting with the proposer."""
     effective_height: int
-    """Height of the block in which the quorum was reached; 0 while open."""
+    """Height of the block in which the quorum was reached, or 0 while the proposal is open."""
 
     def encode(self) -> bytes:
-        """Return the canonical value."""
         return pack([self.payload, self.height, self.approvals, self.effective_height])
 
     @classmethod
     def decode(cls, data: bytes) -> ProposalEntry:
-        """Read a value; raises DecodeError."""
+        """Decode a stored proposal entry. Raises DecodeError if it is malformed."""
         payload, height, approvals, effective = as_array(
             unpack(data, max_bytes=MAX_ENTRY_BYTES), "proposal entry", 4
         )
@@ -151,7 +149,7 @@ class ProposalEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageEntry:
-    """A statement that others may refer to: a stage, or a batch."""
+    """The state entry of a stage or an image batch, which later statements can refer to."""
 
     kind: Kind
     stage_type: int
@@ -159,15 +157,14 @@ class StageEntry:
     height: int
     author: bytes
     retracted_height: int = 0
-    """Height of the block that retracts it as a whole; 0 when it stands."""
+    """Height of the block that withdrew the whole stage or batch, or 0 if it has not been withdrawn."""
 
     def encode(self) -> bytes:
-        """Return the canonical value."""
         return pack([self.kind, self.stage_type, self.height, self.author, self.retracted_height])
 
     @classmethod
     def decode(cls, data: bytes) -> StageEntry:
-        """Read a value; raises DecodeError."""
+        """Decode a stored stage entry. Raises DecodeError if it is malformed."""
         parts = as_array(unpack(data, max_bytes=MAX_ENTRY_BYTES), "stage entry", 5)
         kind = as_uint(parts[0], "kind", U8)
         if kind not in Kind.__members__.values():
@@ -192,22 +189,22 @@ def proposal_key(proposal: bytes) -> bytes:
 
 
 def read_administrators(value: bytes) -> tuple[bytes, int | None]:
-    """Part the entry of the administrators into joined keys and the quorum, None while it is that of the genesis."""
+    """Split the administrators' state entry into concatenated keys and the quorum (None if never changed)."""
     return (value[:-1], value[-1]) if len(value) % HASH_BYTES == 1 else (value, None)
 
 
 def endorsement_key(height: int, block_hash: bytes) -> bytes:
-    """Key in bucket PARAMETERS of who vouched for a block: joined keys, in the order in which they did."""
+    """Return the key in bucket PARAMETERS that lists the administrators who voted to checkpoint a block, in order."""
     return _ENDORSEMENT + height.to_bytes(8, "big") + block_hash
 
 
 def withdrawn_key(batch: bytes, record: int) -> bytes:
-    """Key in bucket STAGES of how many keys withdrew one record of a batch, u32."""
+    """Return the key in bucket STAGES that counts (u32) the authors who withdrew one record of a batch."""
     return _WITHDRAWN + batch + record.to_bytes(4, "big")
 
 
 def attested_key(batch: bytes, record: int, pixel_hash: bytes) -> bytes:
-    """Key in bucket STAGES of how many keys attested one record of a batch with these pixels, u32."""
+    """Return the key in bucket STAGES that counts (u32) the authors who attested a record with this pixel hash."""
     return _ATTESTED + batch + record.to_bytes(4, "big") + pixel_hash
 
 
@@ -217,33 +214,33 @@ def tree_key(key: bytes) -> bytes:
 
 
 class StateView:
-    """Typed read access to a state."""
+    """Typed, read-only access to the chain state."""
 
     def __init__(self, reader: StateReader) -> None:
-        """Look at ``reader``, which is read at every question."""
+        """Wrap ``reader``. Nothing is cached, so later changes to it are visible."""
         self._reader = reader
 
     @property
     def reader(self) -> StateReader:
-        """What the view looks at, to try changes on top of it."""
+        """The underlying key-value reader, on which a caller can build an overlay of trial changes."""
         return self._reader
 
     def role(self, role: Role, key: bytes) -> RoleEntry:
-        """Return what is known of (role, key); without intervals when never granted."""
+        """Return the history of a key's role. It has no intervals if the role was never granted."""
         value = self._reader.get(Bucket.ROLES, role_key(role, key))
         return RoleEntry(intervals=()) if value is None else _role_entry(value)
 
     def roles_at(self, key: bytes, height: int) -> frozenset[Role]:
-        """Return the roles that give ``key`` authority for block ``height``."""
+        """Return the roles that ``key`` has at block ``height``."""
         return frozenset(role for role in Role if self.role(role, key).holds_at(height))
 
     def administrators(self) -> tuple[bytes, ...]:
-        """Return the administrators after this state's block, ascending."""
+        """Return the public keys of the current administrators, in ascending order."""
         value, _ = read_administrators(self._reader.get(Bucket.ROLES, _ADMINS) or b"")
         return tuple(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
 
     def quorum(self) -> int | None:
-        """Return how many administrators decide after this state's block, None while it is as in the genesis."""
+        """Return how many administrators must agree, or None if the quorum of the genesis still applies."""
         return read_administrators(self._reader.get(Bucket.ROLES, _ADMINS) or b"")[1]
 
     def proposal(self, proposal: bytes) -> ProposalEntry | None:
@@ -252,7 +249,7 @@ class StateView:
         return None if value is None else ProposalEntry.decode(value)
 
     def revocation(self, key: bytes) -> int:
-        """Return the last block in which an administrator asked to take a role from a key; 0 for none."""
+        """Return the last height at which an administrator asked to revoke a role of ``key``, or 0 if none did."""
         value = self._reader.get(Bucket.ROLES, _REVOCATION + key)
         return 0 if value is None else int.from_bytes(value, "big")
 
@@ -262,7 +259,7 @@ class StateView:
         return 0 if value is None else int.from_bytes(value[:_SEQUENCE_BYTES], "big")
 
     def author_day(self, author: bytes) -> AuthorDay | None:
-        """Return what the author said on its newest day, None when that was not counted."""
+        """Return the author's most recent daily quota usage, or None if none has been recorded."""
         value = (self._reader.get(Bucket.SEQUENCES, author) or b"")[_SEQUENCE_BYTES:]
         return AuthorDay.decode(value) if value else None
 
@@ -277,64 +274,61 @@ class StateView:
         return None if value is None else (int.from_bytes(value[:8], "big"), value[8:])
 
     def endorsers(self, height: int, block_hash: bytes) -> tuple[bytes, ...]:
-        """Return the administrators that vouched for a block, in order."""
+        """Return the administrators who voted to checkpoint a block, in the order of their votes."""
         value = self._reader.get(Bucket.PARAMETERS, endorsement_key(height, block_hash)) or b""
         return tuple(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
 
     def schedule(self) -> Schedule:
-        """Return which protocol version is in force, and which one follows."""
+        """Return the upgrade schedule: the protocol version in force and any that is scheduled to follow."""
         value = self._reader.get(Bucket.PARAMETERS, _SCHEDULE)
         return Schedule() if value is None else Schedule.decode(value)
 
     def upgrade_endorsers(self, decisions: int, version: int, height: int) -> tuple[bytes, ...]:
-        """Return who asked, since that many decisions, for a protocol version from a height on."""
+        """Return the administrators who voted for ``version`` at ``height`` in voting round ``decisions``."""
         value = self._reader.get(Bucket.PARAMETERS, upgrade_key(decisions, version, height)) or b""
         return tuple(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
 
     def history_size(self) -> int:
-        """Return how many header hashes the history holds."""
+        """Return the number of block hashes in the history tree."""
         value = self._reader.get(Bucket.META_STATE, _HISTORY_SIZE)
         return 0 if value is None else int.from_bytes(value, "big")
 
 
 class FixedView(StateView):
-    """A view of a state that does not change while the view is in use: roles and versions are looked up once."""
+    """A view of a state that does not change while in use, so roles and the upgrade schedule can be cached."""
 
     def __init__(self, reader: StateReader) -> None:
-        """Look at ``reader``."""
         super().__init__(reader)
         self._held: dict[tuple[bytes, int], frozenset[Role]] = {}
         self._schedule: Schedule | None = None
 
     def roles_at(self, key: bytes, height: int) -> frozenset[Role]:
-        """Return the roles that give ``key`` authority for block ``height``."""
         held = self._held.get((key, height))
         if held is None:
             held = self._held[key, height] = super().roles_at(key, height)
         return held
 
     def schedule(self) -> Schedule:
-        """Return which protocol version is in force, and which one follows."""
         if self._schedule is None:
             self._schedule = super().schedule()
         return self._schedule
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Start of the keys in bucket PARAMETERS of the requests since that many decisions."""
+    """Return the key prefix in bucket PARAMETERS of the upgrade votes in voting round ``decisions``."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
 def upgrade_key(decisions: int, version: int, height: int) -> bytes:
-    """Key in bucket PARAMETERS of who asked for a version from a height on."""
+    """Return the key in bucket PARAMETERS that lists the voters for activating ``version`` at ``height``."""
     return upgrade_prefix(decisions) + version.to_bytes(4, "big") + height.to_bytes(8, "big")
 
 
 class State(StateView):
-    """A state that is being changed by one block, over the parent's state."""
+    """A writable chain state that collects one block's changes in an overlay on the parent's state."""
 
     def __init__(self, reader: StateReader) -> None:
-        """Start from ``reader``, which is left as it is."""
+        """Start from the state in ``reader``, which is never modified."""
         self.overlay = Overlay(reader)
         super().__init__(self.overlay)
 
@@ -342,11 +336,10 @@ class State(StateView):
         self.overlay.put(bucket, key, value)
 
     def put_role(self, role: Role, key: bytes, entry: RoleEntry) -> None:
-        """Store what is known of (role, key)."""
         self._put(Bucket.ROLES, role_key(role, key), entry.encode())
 
     def open_role(self, role: Role, key: bytes, height: int, encryption_key: bytes | None) -> None:
-        """Grant a role from ``height`` on; a role that is held stays as it is."""
+        """Grant a role from ``height`` on. If the key already has the role, its interval is unchanged."""
         entry = replace(self.role(role, key), encryption_key=encryption_key)
         if not entry.is_open:
             entry = replace(entry, intervals=(*entry.intervals, (height, OPEN_END)))
@@ -355,7 +348,7 @@ class State(StateView):
             self._put_administrators({*self.administrators(), key})
 
     def close_role(self, role: Role, key: bytes, height: int, suspect_since: int | None) -> None:
-        """Revoke a role from ``height`` on; a role that is not held stays as it is."""
+        """Revoke a role from ``height`` on. If the key does not have the role, its intervals are unchanged."""
         entry = replace(self.role(role, key), suspect_since=suspect_since)
         if entry.is_open:
             start = entry.intervals[-1][0]
@@ -372,7 +365,7 @@ class State(StateView):
         )
 
     def put_quorum(self, quorum: int) -> None:
-        """Store how many administrators decide, next to who they are: one entry proves both."""
+        """Store the quorum in the same entry as the administrators' keys, so that one proof covers both."""
         self._put(Bucket.ROLES, _ADMINS, b"".join(self.administrators()) + bytes([quorum]))
 
     def put_proposal(self, proposal: bytes, entry: ProposalEntry) -> None:
@@ -380,11 +373,11 @@ class State(StateView):
         self._put(Bucket.ROLES, proposal_key(proposal), entry.encode())
 
     def put_revocation(self, key: bytes, height: int) -> None:
-        """Store that an administrator asks, in block ``height``, to take a role from a key."""
+        """Record that an administrator asked in block ``height`` to revoke a role of ``key``."""
         self._put(Bucket.ROLES, _REVOCATION + key, height.to_bytes(8, "big"))
 
     def put_sequence(self, author: bytes, following: int, day: AuthorDay | None = None) -> None:
-        """Store the author's next sequence number, and what it said on its newest day."""
+        """Store the author's next sequence number and its daily quota usage."""
         counted = b"" if day is None else day.encode()
         self._put(Bucket.SEQUENCES, author, following.to_bytes(_SEQUENCE_BYTES, "big") + counted)
 
@@ -393,14 +386,14 @@ class State(StateView):
         self._put(Bucket.STAGES, statement, entry.encode())
 
     def count_author(self, key: bytes, author: bytes, height: int) -> None:
-        """Count who says something of a record under :func:`withdrawn_key` or :func:`attested_key`, each author once."""
+        """Increment the counter under a :func:`withdrawn_key` or :func:`attested_key`, at most once per author."""
         if self._reader.get(Bucket.STAGES, key + author) is None:
             count = int.from_bytes(self._reader.get(Bucket.STAGES, key) or b"", "big")
             self._put(Bucket.STAGES, key, (count + 1).to_bytes(4, "big"))
             self._put(Bucket.STAGES, key + author, height.to_bytes(8, "big"))
 
     def put_endorsers(self, height: int, block_hash: bytes, keys: tuple[bytes, ...]) -> None:
-        """Store who vouched for a block."""
+        """Store the administrators who voted to checkpoint a block."""
         self._put(Bucket.PARAMETERS, endorsement_key(height, block_hash), b"".join(keys))
 
     def put_checkpoint(self, height: int, block_hash: bytes) -> None:
@@ -410,15 +403,15 @@ class State(StateView):
     def put_upgrade_endorsers(
         self, decisions: int, version: int, height: int, keys: tuple[bytes, ...]
     ) -> None:
-        """Store who asked for a protocol version."""
+        """Store the administrators who voted for a protocol upgrade."""
         self._put(Bucket.PARAMETERS, upgrade_key(decisions, version, height), b"".join(keys))
 
     def put_schedule(self, schedule: Schedule) -> None:
-        """Store what a quorum decided on the protocol version."""
+        """Store the upgrade schedule that a quorum has decided."""
         self._put(Bucket.PARAMETERS, _SCHEDULE, schedule.encode())
 
     def put_network(self, network_id: bytes) -> None:
-        """Commit to the network's parameters."""
+        """Store the network id, so that the state root commits to the network's parameters."""
         self._put(Bucket.PARAMETERS, _PARAMS, network_id)
 
     def append_history(self, block_hash: bytes) -> None:
@@ -438,7 +431,7 @@ class State(StateView):
 
 
 class _BucketReader:
-    """One bucket of a reader, as the tree functions read it."""
+    """A read-only view of one bucket, with the `Nodes` interface that the Merkle tree functions take."""
 
     def __init__(self, reader: StateReader, bucket: Bucket) -> None:
         self._reader = reader
@@ -455,7 +448,7 @@ class _BucketReader:
 
 
 def record_index(reader: StateReader) -> record_runs.RunStack:
-    """Return the runs of records that a state commits to; none under protocol version 1."""
+    """Return the record index that a state commits to. It is empty under protocol version 1."""
     return record_runs.RunStack(_BucketReader(reader, Bucket.RECORD_INDEX))
 
 
@@ -466,14 +459,14 @@ def sub_roots(reader: StateReader) -> tuple[bytes, ...]:
 
 
 def _list_roots(reader: StateReader) -> tuple[bytes, bytes]:
-    """Return the sub-roots that are over lists: of header hashes and of runs of records."""
+    """Return the roots of the history tree (block hashes) and of the record index."""
     size = StateView(reader).history_size()
     return history.root(_BucketReader(reader, Bucket.HISTORY), size), record_index(reader).root()
 
 
 @lru_cache(maxsize=64)
 def sub_root_leaf(name: str, root: bytes) -> bytes:
-    """Leaf hash of one named sub-root under the state root."""
+    """Return the Merkle leaf hash of one named sub-root of the state root."""
     return merkle.leaf_hash(pack([name, root]))
 
 
@@ -483,12 +476,12 @@ def state_root(roots: tuple[bytes, ...]) -> bytes:
 
 
 def prove_entry(reader: StateReader, bucket: Bucket, key: bytes) -> sparse.SparseProof:
-    """Prove under ``bucket``'s sub-root what stands (or does not) under an entry's key."""
+    """Return a proof, against ``bucket``'s sub-root, of the value stored under ``key`` or of its absence."""
     return sparse.prove(_BucketReader(reader, TREES[bucket]), tree_key(key))
 
 
 def prove_history(reader: StateReader, height: int) -> tuple[bytes, ...]:
-    """Prove under the history sub-root which header hash stands at ``height``."""
+    """Return the inclusion proof of the block hash at ``height``, against the history sub-root."""
     size = StateView(reader).history_size()
     if not 0 <= height < size:
         raise DecodeError("height", expected=f"0 to {size - 1}", got=str(height))

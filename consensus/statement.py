@@ -1,9 +1,10 @@
-"""Statements: the signed unit of everything that is said on the chain.
+"""Statements: the signed messages that blocks contain, which other ledgers call transactions.
 
-A statement is a *header* (the signed part), a signature and a payload. The payload travels
-detached: the header commits to its hash, so proofs carry headers only. ``id`` = H(header) is for
-sequences and deduplication; ``leaf`` = H(header || signature) is for inventory and the body tree,
-so the same id with another valid signature is another leaf.
+A statement consists of a *header*, a signature over the header, and a payload. The header commits to the
+payload by hash, so a proof needs only the header. A statement has two hashes, like Bitcoin's txid and wtxid.
+``id`` = H(header) is used for references and deduplication. ``leaf`` = H(header || signature) is used for
+inventory messages and the body's Merkle tree. The same header with another valid signature has the same id
+but another leaf.
 
 Source: ``docs/protocol.md``, section "Statements".
 """
@@ -38,61 +39,61 @@ if TYPE_CHECKING:
 HASH_BYTES = 32
 SIGNATURE_BYTES = 64
 MAX_HEADER_BYTES = 1_024
-"""A batch header with all its fields takes at most 420 bytes."""
+"""Upper limit on an encoded statement header. The largest, that of a batch, takes at most 420 bytes."""
 
 MAX_STATEMENT_BYTES = MAX_PAYLOAD_BYTES + MAX_HEADER_BYTES + SIGNATURE_BYTES + 16
 NEVER_EXPIRES = 2**64 - 1
 ABSENT = bytes(HASH_BYTES)
-"""Thirty-two zero bytes: a reference or commitment that is not given."""
+"""Thirty-two zero bytes, which stand for an omitted reference or commitment."""
 
 SEED_TAG = "facechain/seed/v1"
 GROUP_TAG = "facechain/batch-group/v1"
 
 
 def seed_commitment(seed: bytes) -> bytes:
-    """Commit to a 32-byte batch seed without showing it."""
+    """Return a hash that commits to a 32-byte batch seed without revealing it."""
     return tagged_hash(SEED_TAG, seed)
 
 
 def group_id(records_roots: Iterable[bytes]) -> bytes:
-    """Name a batch by the records roots of all its parts, in order."""
+    """Return the id shared by all parts of a split batch: a hash of the parts' records roots, in order."""
     return tagged_hash(GROUP_TAG, *records_roots)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchHeader:
-    """What the signed header of an ``image-batch`` says about the batch."""
+    """The fields that describe a batch in the signed header of an ``image-batch`` statement."""
 
     record_count: int
-    """u32, at least 1."""
+    """Number of images in the batch (u32), at least 1."""
     records_root: bytes
     """RFC 6962 root over the 70-byte records."""
     perceptual_root: bytes
-    """RFC 6962 root over the perceptual column; zeros without it."""
+    """RFC 6962 root over the records' perceptual hashes, or zeros if the batch has none."""
     width: int
-    """u16, pixels; the same for every image of the batch."""
+    """Width in pixels (u16) of every image in the batch."""
     height: int
-    """u16, pixels."""
+    """Height in pixels (u16) of every image in the batch."""
     public: bool
-    """True: seed and perceptual column may be opened; False: they must not be."""
+    """Whether the payload may disclose the seed and the perceptual hashes."""
     model: bytes
     """Statement id of the ``training`` stage; zeros when not stated."""
     clustering: bytes
     """Statement id of the ``clustering`` stage; zeros when not clustered."""
     filter: bytes
-    """Statement id of the ``filter`` stage; zeros mean ``filter: none``."""
+    """Statement id of the ``filter`` stage; zeros if no release filter was applied."""
     seed_commitment: bytes
-    """See :func:`seed_commitment`; zeros when not generated from a seed."""
+    """Hash of the batch seed (:func:`seed_commitment`); zeros if the images were not generated from a seed."""
     micro_batch: int
-    """u32, images per generator call; 0 when not stated."""
+    """Number of images generated per forward pass (u32); 0 when not stated."""
     manifest_hash: bytes
     """SHA-256 of the manifest (object names, sizes, media types); zeros for none."""
     group: bytes
-    """See :func:`group_id`."""
+    """Id shared by all parts of a batch that was split over several statements; see :func:`group_id`."""
     part_index: int
-    """u32, this part, from 0."""
+    """Zero-based position of this part in a split batch (u32)."""
     part_count: int
-    """u32, parts of the group, at least 1."""
+    """Number of parts into which the batch was split (u32), at least 1."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -116,7 +117,7 @@ class BatchHeader:
 
     @classmethod
     def of(cls, value: Value) -> BatchHeader:
-        """Read the array of fields; raises DecodeError."""
+        """Build a batch header from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         fields = as_array(value, "batch header", 15)
         batch = cls(
             record_count=as_uint(fields[0], "record count", U32),
@@ -148,17 +149,17 @@ class StatementHeader:
 
     kind: Kind
     author: bytes
-    """Ledger key (Ed25519, 32 bytes)."""
+    """The author's Ed25519 public key (32 bytes)."""
     sequence: int
-    """u64; an author's statements count 0, 1, 2, ..., without a gap."""
+    """Sequence number (u64). Each author numbers its statements 0, 1, 2, ... without gaps."""
     claimed_time_ms: int
-    """u64, Unix time; informative, no rule reads it."""
+    """Unix time in milliseconds (u64) according to the author. No rule checks it."""
     valid_until_height: int
-    """u64; the last block height that may hold the statement."""
+    """Height (u64) of the last block that may include the statement."""
     payload_hash: bytes
     """SHA-256 of the payload's bytes."""
     batch: BatchHeader | None = None
-    """There with kind ``image-batch`` and with no other."""
+    """The batch fields. Present in an ``image-batch`` statement, and None in all others."""
 
     def encode(self) -> bytes:
         """Return the canonical bytes that are hashed and signed."""
@@ -176,10 +177,10 @@ class StatementHeader:
 
     @classmethod
     def decode(cls, data: bytes) -> StatementHeader:
-        """Read canonical bytes.
+        """Decode a statement header from its canonical encoding.
 
         Raises:
-            DecodeError: malformed, a kind outside the table, or batch fields that do not fit it.
+            DecodeError: it is malformed, its kind is unknown, or its batch fields do not match its kind.
         """
         fields = as_array(unpack(data, max_bytes=MAX_HEADER_BYTES), "statement header", 7)
         number = as_uint(fields[0], "kind", 8)
@@ -203,7 +204,7 @@ class StatementHeader:
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """A signed statement as it travels; immutable, so its hashes are computed once."""
+    """A signed statement with its payload still encoded. It is immutable, so its hashes are computed once."""
 
     header_bytes: bytes
     signature: bytes
@@ -212,7 +213,7 @@ class Statement:
     id: bytes = field(init=False, compare=False)
     leaf: bytes = field(init=False, compare=False, repr=False)
     size_bytes: int = field(init=False, compare=False, repr=False)
-    """Length of :meth:`encode`."""
+    """Size of the encoded statement."""
 
     def __post_init__(self) -> None:
         """Decode the header and compute ``id``, ``leaf`` and size; raises DecodeError."""
@@ -225,17 +226,15 @@ class Statement:
 
     @property
     def kind(self) -> Kind:
-        """The statement's kind."""
         return self.header.kind
 
     @property
     def author(self) -> bytes:
-        """The author's ledger key, 32 bytes."""
+        """The author's public key (32 bytes)."""
         return self.header.author
 
     @property
     def sequence(self) -> int:
-        """The author's sequence number."""
         return self.header.sequence
 
     def encode(self) -> bytes:
@@ -244,10 +243,10 @@ class Statement:
 
     @classmethod
     def decode(cls, data: bytes, *, max_bytes: int = MAX_STATEMENT_BYTES) -> Statement:
-        """Read the wire form; the payload is not looked into.
+        """Decode a statement, leaving its payload encoded.
 
         Raises:
-            DecodeError: malformed, or longer than ``max_bytes``.
+            DecodeError: it is malformed or longer than ``max_bytes``.
         """
         header, signature, payload = as_array(unpack(data, max_bytes=max_bytes), "statement", 3)
         return cls(
@@ -261,7 +260,7 @@ class Statement:
         return decode_payload(self.header.kind, self.payload)
 
     def has_valid_signature(self, network_id: bytes) -> bool:
-        """Tell whether the author signed this header for this network."""
+        """Return whether the author signed this statement for this network."""
         return verify_signature(self.header.author, self.signature, Purpose.STATEMENT, network_id, self.id)
 
 
@@ -276,7 +275,7 @@ def sign_statement(
     valid_until_height: int = NEVER_EXPIRES,
     batch: BatchHeader | None = None,
 ) -> Statement:
-    """Build and sign a statement of ``kind`` that says ``payload``."""
+    """Build a statement of ``kind`` with this payload and sign it with ``key``."""
     encoded = payload.encode()
     header = StatementHeader(
         kind=kind,

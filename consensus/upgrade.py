@@ -1,7 +1,7 @@
-"""Protocol versions: which ones this software knows, and which one the administrators scheduled.
+"""Protocol versions: those that this software supports, and the upgrade schedule in the chain state.
 
-Owns the schedule's entry in the state and the refusal to go on under a version that is not known here. What
-changes with a version is the business of the modules that check.
+A node stops at the first block of a version that it does not support. The rules that differ between versions
+are in the modules that check them, behind :func:`has_second_rules`.
 
 Source: ``docs/protocol.md``, sections "State" and "State transition".
 """
@@ -17,12 +17,12 @@ from .base.errors import ConsensusError, DecodeError
 from .block import HEADER_VERSION
 
 FIRST_VERSION: Final = HEADER_VERSION
-"""In force until the administrators decide otherwise, in a network whose genesis names no later one."""
+"""The protocol version that a network starts with unless its genesis names a later one."""
 
 SECOND_VERSION: Final = 2
 
 SUPPORTED_VERSIONS: Final = frozenset({FIRST_VERSION, SECOND_VERSION})
-"""Versions whose rules this software knows."""
+"""Protocol versions whose rules this software implements."""
 
 _DAY_MS: Final = 86_400_000
 
@@ -30,24 +30,24 @@ _LAYOUT: Final = struct.Struct(">IIIQ")
 
 
 def has_second_rules(version: int) -> bool:
-    """Tell whether a block of ``version`` follows the rules that came with version 2.
+    """Return whether the rules introduced in protocol version 2 apply to a block of ``version``.
 
-    Every rule that differs asks this: with ``Transition.version`` where there is a state, and with the header's version
-    elsewhere, which is held against the state when the block is connected.
+    Callers that have a state pass ``Transition.version``. Others pass the header's version, which is checked
+    against the state when the block is connected.
     """
     return version >= SECOND_VERSION
 
 
 def blocks_of_days(days: int, spacing_ms: int) -> int:
-    """Return how many blocks come in so many days when they keep their ideal spacing, rounded up."""
+    """Return the number of blocks expected in ``days`` at the target spacing, rounded up."""
     return -(-days * _DAY_MS // spacing_ms)
 
 
 class UpgradeNeeded(ConsensusError):
-    """The next block follows rules that this software does not know, so it goes no further."""
+    """The next block uses a protocol version that this software does not support, so the node cannot go on."""
 
     def __init__(self, version: int, height: int) -> None:
-        """Name the version that is in force from block ``height`` on."""
+        """Report that the unsupported ``version`` is in force from block ``height`` on."""
         super().__init__(
             "upgrade-needed",
             f"block {height}: expected software that knows protocol version {version}, got one that knows "
@@ -60,25 +60,28 @@ class UpgradeNeeded(ConsensusError):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """The version in force, and the one that follows it."""
+    """The protocol version in force, and the upgrade that is scheduled, if any."""
 
     decisions: int = 0
-    """How often a quorum decided; each decision voids the requests before it."""
+    """Number of upgrade decisions so far. Each one starts a new voting round and voids all earlier votes."""
     version: int = FIRST_VERSION
     following: int = FIRST_VERSION
-    """In force from ``activation_height`` on; the same as ``version`` when none is scheduled."""
+    """The version in force from ``activation_height`` on. Equal to ``version`` if no upgrade is scheduled."""
     activation_height: int = 0
 
     def version_at(self, height: int) -> int:
-        """Return the version that block ``height`` must have, a block after the last decision."""
+        """Return the protocol version that block ``height`` must have. Valid only after the last upgrade decision."""
         return self.following if height >= self.activation_height else self.version
 
     def pending_at(self, height: int) -> tuple[int, int] | None:
-        """Return (version, activation height) of what is scheduled above ``height``."""
+        """Return (version, activation height) of an upgrade scheduled after ``height``, or None."""
         return (self.following, self.activation_height) if self.activation_height > height else None
 
     def decided(self, height: int, version: int, activation_height: int) -> Schedule:
-        """Return the schedule after a decision in block ``height``; the version in force takes back the rest."""
+        """Return the schedule after a quorum's decision in block ``height``.
+
+        Deciding on the version already in force cancels the scheduled upgrade.
+        """
         in_force = self.version_at(height)
         return Schedule(
             decisions=self.decisions + 1,
@@ -88,10 +91,10 @@ class Schedule:
         )
 
     def check_known(self, height: int, versions: Container[int] = SUPPORTED_VERSIONS) -> int:
-        """Return the version of block ``height``.
+        """Return the protocol version of block ``height``, checking that it is supported.
 
         Raises:
-            UpgradeNeeded: it is not among ``versions``.
+            UpgradeNeeded: the version is not in ``versions``.
         """
         version = self.version_at(height)
         if version not in versions:
@@ -99,12 +102,12 @@ class Schedule:
         return version
 
     def encode(self) -> bytes:
-        """Return the 20 bytes of the entry."""
+        """Return the 20 bytes that are stored in the chain state."""
         return _LAYOUT.pack(self.decisions, self.version, self.following, self.activation_height)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read an entry; raises DecodeError."""
+        """Decode a stored schedule. Raises DecodeError if the length is wrong."""
         if len(data) != _LAYOUT.size:
             raise DecodeError("schedule", expected=f"{_LAYOUT.size} bytes", got=f"{len(data)} bytes")
         decisions, version, following, activation_height = _LAYOUT.unpack(data)

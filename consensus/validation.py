@@ -1,8 +1,8 @@
-"""Validity of headers, bodies and statements: every rule that is not an effect on the state.
+"""The validity rules for headers, bodies and statements. Their effects on the state are in :mod:`.apply`.
 
-Owns the order in which rules are checked, cheapest first. Each function is pure, checks and then
-raises one named rule. Temporary failures (a missing parent, a time that is too new) raise
-:class:`~facechain.consensus.base.errors.Temporary` and say nothing about the object itself.
+Each function is pure, checks its rules cheapest first, and raises an error that names the first broken rule.
+A failure that may resolve itself, such as an unknown version or a timestamp in the future, raises
+:class:`~facechain.consensus.base.errors.Temporary` and does not make the object invalid.
 
 Source: ``docs/protocol.md``, section "Validity".
 """
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeaderContext:
-    """What a header is checked against: a summary of its ancestors."""
+    """The facts about a header's ancestors that are needed to validate it."""
 
     parent_hash: bytes
     parent_time_ms: int
@@ -47,24 +47,25 @@ class HeaderContext:
     median_time_ms: int
     """Median of the last 11 ancestors' times."""
     bits: int
-    """Bits that the header must have."""
+    """Compact proof-of-work target that the header must have."""
     recent_producers: tuple[bytes, ...]
-    """Keys that sealed the last ``producer_window - 1`` ancestors."""
+    """Producer keys of the last ``producer_window - 1`` ancestors."""
     newest_time_ms: int = 0
     """The latest of the last 11 ancestors' times."""
 
 
 def median_time_past(times_ms: Sequence[int]) -> int:
-    """Return the median of the last (up to) 11 ancestor times, as in Bitcoin: the upper one of two."""
+    """Return the median of the last 11 ancestor times, as in Bitcoin. For an even count, take the upper one."""
     recent = sorted(times_ms[-MEDIAN_TIME_SPAN:])
     return recent[len(recent) // 2]
 
 
 def next_bits(params: Params, *, parent_height: int, parent_time_ms: int, anchor_time_ms: int | None) -> int:
-    """Return the bits that the child of a block must have.
+    """Return the compact proof-of-work target that the child of a block must have.
 
-    ``anchor_time_ms`` is the time of block 1, the ASERT anchor; None while the parent is block 0.
-    Anchoring at block 1 instead of block 0 lets a genesis wait on a shelf without easing the target.
+    ``anchor_time_ms`` is the time of block 1, the ASERT anchor, or None if the parent is block 0. Anchoring
+    at block 1 means that a delay between creating the genesis and starting the network does not lower the
+    difficulty.
     """
     if params.retarget is Retarget.FIXED:
         return fixed_bits(params.fixed_digits)
@@ -83,14 +84,14 @@ def next_bits(params: Params, *, parent_height: int, parent_time_ms: int, anchor
 def check_header(
     header: Header, context: HeaderContext, params: Params, versions: Container[int] = SUPPORTED_VERSIONS
 ) -> None:
-    """Check everything about a header but its seal, its authority and the clock.
+    """Check a header against its ancestors. Its signature, its producer's role and the clock are checked elsewhere.
 
-    Of a version that is not among ``versions`` nothing is known, so nothing is held against it here.
+    A header whose version is not in ``versions`` cannot be judged, so it fails only temporarily.
 
     Raises:
         Temporary: unknown-version.
-        RuleViolation: bad-prevblk, bad-height, bad-diffbits, high-hash, time-too-old,
-            unauthorized-producer (the key is of mixed order) or producer-share.
+        RuleViolation: bad-prevblk, bad-height, bad-diffbits, high-hash, time-too-old, unauthorized-producer
+            (the key is of mixed order) or producer-share.
     """
     if header.version not in versions:
         raise Temporary("unknown-version", expected="a version that this node knows", got=header.version)
@@ -121,10 +122,11 @@ def check_header(
 
 
 def earliest_time(context: HeaderContext, params: Params, *, producer: bytes, version: int) -> int | None:
-    """Return the least time, as far as the producer share goes, of the next block by ``producer``; None for never.
+    """Return the earliest timestamp at which ``producer``'s share of blocks allows it another, or None for never.
 
-    Since version 2 a key that used up its share may seal when nobody else did for a window's ideal time. The clock's
-    limit is added, or else a header from the future could skip that wait.
+    Since version 2, a producer that has used up its share may still mine once no block has appeared for the
+    expected duration of a whole window. ``future_limit_ms`` is added, or a post-dated header could skip the
+    wait.
     """
     if not params.producer_share or context.recent_producers.count(producer) < params.producer_share:
         return 0
@@ -145,7 +147,7 @@ def check_time(header: Header, params: Params, *, now_ms: int) -> None:
 
 
 def check_seal(sealed: SealedHeader, network_id: bytes) -> None:
-    """Check the producer's signature. A failure says nothing about the header's hash."""
+    """Check the producer's signature of a header. A bad signature does not make the header's hash invalid."""
     if not sealed.has_valid_seal(network_id):
         raise RuleViolation(
             "bad-seal",
@@ -155,16 +157,15 @@ def check_seal(sealed: SealedHeader, network_id: bytes) -> None:
 
 
 def check_body(header: Header, body: Body, params: Params, *, parent_time_ms: int) -> None:
-    """Check that a body belongs to a header and keeps the network's limits.
+    """Check that a body belongs to a header and is within the network's limits.
 
-    A body of another header fails ``bad-merkle-root`` or ``payload-mismatch`` first: the leaves
-    commit to payloads by hash alone, and a body with a swapped payload of the same length has the same
-    root. Nothing that follows, here or in :func:`connect_block`, can be blamed on the header's hash unless
-    the body really is the one it commits to; once it is, everything can (the leaves commit to
-    signatures too).
+    ``bad-merkle-root`` and ``payload-mismatch`` are checked first, because they show that this is the wrong
+    body and not that the block is invalid. Both are needed: the root covers payloads only by hash and length.
+    Once both pass, the header commits to every byte of the body, including signatures, so any later failure,
+    here or in :func:`connect_block`, makes the block hash invalid.
 
     Raises:
-        RuleViolation: bad-merkle-root, payload-mismatch, too-many-statements, oversized, author-quota,
+        RuleViolation: bad-merkle-root, payload-mismatch, too-many-statements, oversized, author-quota or
             early-heartbeat.
     """
     sizes = [(statement.author, statement.size_bytes) for statement in body.statements]
@@ -200,10 +201,10 @@ def check_body(header: Header, body: Body, params: Params, *, parent_time_ms: in
 
 
 def check_payload_hash(statement: Statement) -> None:
-    """Check that a payload is the one that its header commits to.
+    """Check that a statement's payload matches the hash in its header.
 
     Raises:
-        RuleViolation: payload-mismatch; says nothing about the statement's id or leaf.
+        RuleViolation: payload-mismatch. The same id or leaf may still be valid with the right payload.
     """
     digest = sha256(statement.payload)
     if digest != statement.header.payload_hash:
@@ -213,14 +214,14 @@ def check_payload_hash(statement: Statement) -> None:
 
 
 class Verified(Protocol):
-    """Statements that were looked at before, by leaf (header and signature): a dict, for example."""
+    """A cache of statements that were already verified, keyed by the hash of header and signature. A dict will do."""
 
     def __contains__(self, leaf: object, /) -> bool:
-        """Tell whether the signature of this leaf was verified."""
+        """Return whether the signature of the statement with this hash has been verified."""
         ...
 
     def get(self, leaf: bytes, /) -> Checked | None:
-        """Return what :func:`check_statement` made of it, None when that is not at hand."""
+        """Return the cached result of :func:`check_statement`, or None if there is none."""
         ...
 
 
@@ -230,13 +231,13 @@ NOTHING_VERIFIED: Verified = MappingProxyType({})
 def check_statement(
     statement: Statement, params: Params, network_id: bytes, *, verified: Verified = NOTHING_VERIFIED
 ) -> Checked:
-    """Check all of a statement that needs no state, or return what that gave before in ``verified``.
+    """Run all stateless checks on a statement, or return the cached result from ``verified``.
 
     Raises:
         RuleViolation: payload-mismatch, oversized, bad-signature or bad-payload.
     """
     before = verified.get(statement.leaf)
-    # A leaf does not cover the payload itself, so the statement has to be the very same.
+    # A leaf does not cover the payload bytes, so compare the whole statement.
     if before is not None and before.statement == statement:
         return before
     check_payload_hash(statement)
@@ -266,7 +267,7 @@ def _check_payload(statement: Statement, payload: AnyPayload, network_id: bytes)
     if isinstance(payload, ImageBatch) and batch is not None:
         _check_batch(batch, payload)
     if isinstance(payload, RoleProposal) and payload.action is RoleAction.GRANT:
-        # A role that no key can use would count as an administrator for ever.
+        # An unusable key that became an administrator would count as one for ever.
         try:
             check_public_key(payload.subject)
         except DecodeError as error:
@@ -282,7 +283,7 @@ def _check_payload(statement: Statement, payload: AnyPayload, network_id: bytes)
 
 
 def _check_batch(batch: BatchHeader, payload: ImageBatch) -> None:
-    """A batch header must be true of the records that came with it."""
+    """Check that a batch header matches the records, perceptual hashes and seed in its payload."""
     facts: tuple[tuple[str, object, object], ...] = (
         ("record count", batch.record_count, len(payload.records)),
         ("records root", batch.records_root, payload.records.root()),
@@ -312,10 +313,10 @@ def _text(value: object) -> str:
 
 
 def check_producer(entry: RoleEntry, producer: bytes, *, height: int) -> None:
-    """Check that the sealing key of block ``height`` is a producer.
+    """Check that the key that signed block ``height`` had the producer role at that height.
 
-    ``entry`` is what the parent's state knows of the key as a producer, or that of any later state on the same
-    chain: intervals are never taken back for heights that are over.
+    ``entry`` is the key's producer role in the parent's state. Any later state of the same chain works too,
+    because a role's past intervals never change.
 
     Raises:
         RuleViolation: unauthorized-producer.
@@ -331,11 +332,11 @@ def check_producer(entry: RoleEntry, producer: bytes, *, height: int) -> None:
 def check_version(
     transition: Transition, version: int, versions: Container[int] = SUPPORTED_VERSIONS
 ) -> None:
-    """Check that a header's version is the one in force under the parent's state.
+    """Check that a header's protocol version is the one that the parent's state requires.
 
     Raises:
         RuleViolation: bad-version.
-        UpgradeNeeded: it is, and not among ``versions``.
+        UpgradeNeeded: the version is correct but not in ``versions``.
     """
     schedule = transition.parent.schedule()
     in_force = schedule.version_at(transition.height)
@@ -355,15 +356,15 @@ def connect_block(
     versions: Container[int] = SUPPORTED_VERSIONS,
     records: RunSource | None = None,
 ) -> tuple[Delta, tuple[Checked, ...]]:
-    """Check a block against its parent's state and return what it changes.
+    """Validate a block against its parent's state, and return the state changes and the checked statements.
 
-    The header, seal, time and body limits were checked before (:func:`check_header`,
-    :func:`check_seal`, :func:`check_time`, :func:`check_body`). ``records`` are those of the blocks before;
-    without them, no runs can be merged.
+    The caller must already have run :func:`check_header`, :func:`check_seal`, :func:`check_time` and
+    :func:`check_body`. ``records`` provides the records of earlier blocks, which are needed whenever the
+    record index merges runs.
 
     Raises:
-        RuleViolation: any rule about version, authority, statements or the state root.
-        UpgradeNeeded: the rules of the block's version are not among ``versions``.
+        RuleViolation: any rule about the version, roles, statements or the state root.
+        UpgradeNeeded: the block's version is not in ``versions``.
     """
     transition = Transition(
         reader,

@@ -1,7 +1,6 @@
-"""Targets, their compact form, and the work that a block stands for.
+"""Proof-of-work arithmetic: targets, their compact form (*bits*), and the work that a block represents.
 
-Owns the arithmetic only. Which bits a header must carry is decided in `retarget`; whether it carries them,
-in `validation`.
+:mod:`.retarget` computes the target that a header must have, and :mod:`.validation` enforces it.
 
 Source: Bitcoin's compact form (`arith_uint256::SetCompact`), restricted to one encoding per target.
 """
@@ -15,7 +14,7 @@ from .base.errors import DecodeError, RuleViolation
 from .base.hashing import HASH_BYTES
 
 MAX_TARGET: Final = 2**256 - 1
-"""Above every target: hashes are 256-bit numbers."""
+"""The largest possible target, since hashes are 256-bit numbers."""
 
 _BITS_MAX: Final = 2**32 - 1
 _MANTISSA_MASK: Final = 0x007FFFFF
@@ -25,10 +24,12 @@ _MANTISSA_BITS: Final = 24
 
 @lru_cache(maxsize=64)  # each header's bits are expanded several times
 def bits_to_target(bits: int, *, pow_limit: int = MAX_TARGET) -> int:
-    """Return the target of compact `bits` = exponent u8 ‖ mantissa 23 bit: mantissa · 256^(exponent - 3).
+    """Expand compact `bits` (8-bit exponent, sign bit, 23-bit mantissa) to mantissa · 256^(exponent - 3).
 
-    Raises DecodeError when the target is negative, zero, wider than 256 bits or not in its one canonical form
-    (the form that `target_to_bits` gives); RuleViolation "bad-diffbits" when it is above `pow_limit`.
+    Raises:
+        DecodeError: the target is negative, zero, wider than 256 bits, or not in the canonical form that
+            `target_to_bits` returns.
+        RuleViolation: bad-diffbits, if the target is above `pow_limit`.
     """
     if not 0 <= bits <= _BITS_MAX:
         raise DecodeError("bits", expected="an unsigned 32-bit number", got=bits)
@@ -48,13 +49,13 @@ def bits_to_target(bits: int, *, pow_limit: int = MAX_TARGET) -> int:
 
 
 def target_to_bits(target: int) -> int:
-    """Return the compact form of a target in 1..2^256-1, rounded down to its 23 highest bits or fewer.
+    """Return the compact form of a target, rounded down to at most 23 significant bits.
 
-    ValueError outside that range.
+    Raises ValueError unless the target is between 1 and 2^256 - 1.
     """
     if not 0 < target <= MAX_TARGET:
         raise ValueError(f"target: expected 1 to 2^256 - 1, got {target}")
-    # One bit more than the target has: the mantissa's highest bit is a sign.
+    # Allow for one extra bit, because the mantissa's highest bit is the sign.
     exponent = target.bit_length() // 8 + 1
     mantissa = target << _MANTISSA_BITS >> 8 * exponent
     return exponent << 24 | mantissa
@@ -63,7 +64,7 @@ def target_to_bits(target: int) -> int:
 def meets_target(block_hash: bytes, bits: int) -> bool:
     """Return whether the 32-byte hash, as a big-endian number, is strictly below the target of `bits`.
 
-    Raises as `bits_to_target`; ValueError when the hash is not 32 bytes.
+    Raises ValueError if the hash is not 32 bytes, and the errors of `bits_to_target`.
     """
     if len(block_hash) != HASH_BYTES:
         raise ValueError(f"block hash: expected {HASH_BYTES} bytes, got {len(block_hash)}")
@@ -71,5 +72,5 @@ def meets_target(block_hash: bytes, bits: int) -> bool:
 
 
 def block_work(bits: int) -> int:
-    """Return 2^256 // target: the expected number of hashes for one strictly below it. Chainwork is its sum."""
+    """Return the expected number of hashes needed to meet a target, 2^256 // target. Chainwork is the sum of these."""
     return (MAX_TARGET + 1) // bits_to_target(bits)

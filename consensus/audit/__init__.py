@@ -1,1 +1,1 @@
-"""Proofs, the light client that checks them, and the result of an audit."""
+"""Offline verification for auditors: proof formats, the light client that checks them, and audit results."""

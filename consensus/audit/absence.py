@@ -1,8 +1,8 @@
-"""Proofs that pixels are not registered: the gap in which their hash would stand, in every run of the record index.
+"""Proofs that a pixel hash is not in the record index, and so is not registered.
 
-Owns the proof, its bytes and its check against the root over all runs. A run's hashes are in order, so two neighbours
-with the hash between them show that it is not there. The proof names every run, and the root commits to all of them,
-so none can be left out. Whose root it is, the caller says.
+The index consists of sorted runs of hashes (see :mod:`facechain.consensus.record_runs`). For each run, the
+proof shows the neighbouring hashes between which the missing one would sort. The index root commits to all
+runs, so none can be left out. The caller must establish that this root belongs to the right chain.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ from ..record_runs import (
 )
 
 MAX_RUNS: Final = 16_384
-"""Runs of a proof. A chain has at most one for each 98,304 records, and a few dozen more."""
+"""Most runs in a proof of absence. A chain has at most one for each 98,304 records, plus a few dozen."""
 
 _PATH_HASHES_MAX: Final = 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """The leaf of a run in which a hash would stand."""
+    """The Merkle leaf of a sorted run that would contain a given pixel hash if it were registered."""
 
     index: int
-    """Number of the leaf."""
+    """Position of the leaf in its run."""
     leaf: bytes
-    """Its pixel hashes, joined."""
+    """The pixel hashes in the leaf, concatenated."""
     path: tuple[bytes, ...]
-    """Its inclusion proof under the run's root."""
+    """Inclusion proof of the leaf against the run's root."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -48,7 +48,7 @@ class Gap:
 
     @classmethod
     def of(cls, value: Value) -> Self:
-        """Read the array of fields; raises DecodeError."""
+        """Build a gap from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         index, leaf, path = as_array(value, "gap", 3)
         return cls(
             index=as_uint(index, "leaf index", U32),
@@ -61,20 +61,20 @@ class Gap:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbsenceProof:
-    """That no record of a chain has a pixel hash."""
+    """A proof that no record on a chain has a given pixel hash."""
 
     runs: tuple[RootedRun, ...]
-    """All runs, oldest first."""
+    """All sorted runs of the record index, oldest first."""
     gaps: tuple[Gap, ...]
-    """One for each run."""
+    """For each run, the leaf in which the pixel hash would be."""
 
     @property
     def records(self) -> int:
-        """Number of records that it speaks of."""
+        """Total number of records that the proof covers."""
         return sum(rooted.run.rows for rooted in self.runs)
 
     def check(self, root: bytes, pixel_hash: bytes) -> None:
-        """Check that under the root of a record index nothing has this pixel hash; raises ProofError."""
+        """Raise ProofError unless the proof shows that `pixel_hash` is absent from the record index with this root."""
         if index_root(self.runs) != root:
             raise ProofError("record index", expected=f"runs under {root.hex()}", got="others")
         if len(self.gaps) != len(self.runs):
@@ -88,7 +88,7 @@ class AbsenceProof:
 
     @classmethod
     def of(cls, value: Value) -> Self:
-        """Read the array of fields; raises DecodeError."""
+        """Build a proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         runs, gaps = as_array(value, "absence proof", 2)
         packed = split_fixed(as_bytes(runs, "runs"), "runs", size=ENTRY_BYTES, max_items=MAX_RUNS)
         return cls(
@@ -117,7 +117,7 @@ def _check_gap(rooted: RootedRun, gap: Gap, pixel_hash: bytes) -> None:
 
 
 def find_gap(hashes: bytes, pixel_hash: bytes) -> Gap | None:
-    """Return the gap of a run in which a hash would stand, None when it is there; `hashes` are joined, ascending."""
+    """Return the leaf in which `pixel_hash` would be, or None if it is present. `hashes` is a sorted, joined run."""
     rows = range(0, len(hashes), HASH_BYTES)
     above = bisect_left(rows, pixel_hash, key=lambda at: hashes[at : at + HASH_BYTES])
     if hashes[above * HASH_BYTES : (above + 1) * HASH_BYTES] == pixel_hash:

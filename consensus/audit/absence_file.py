@@ -1,6 +1,6 @@
-"""Files that prove that pixels are not registered on a chain up to a block.
+"""The format of the file which proves that an image's pixels are not registered, up to a certain block.
 
-Owns the file's form. Like the proof of a registration, it comes from anybody; :mod:`.judged_absence` checks it.
+Such a file may come from anyone and is untrusted until :mod:`.judged_absence` has checked it.
 
 Source: ``docs/proof-files.md``, section "Proof of absence".
 """
@@ -24,29 +24,29 @@ VERSION: Final = 1
 """Version of the file format, u16 big-endian after the magic bytes."""
 
 MAX_FILE_BYTES: Final = 24 * 2**20
-"""All parts at their own limits stay below this."""
+"""Size limit of a proof of absence. A file with every part at its own limit still fits."""
 
 _PREFIX: Final = MAGIC + VERSION.to_bytes(2, "big")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AbsenceFile:
-    """A proof of absence, and what leads from the genesis to the block that it speaks of."""
+    """A proof that a pixel hash is not registered, with the evidence that ties its block to the genesis."""
 
     genesis: bytes
     """Encoded genesis, signatures included."""
     anchor: SealedHeader
-    """The block up to which nothing has these pixels."""
+    """Header of the block up to which the pixel hash is not registered."""
     sub_roots: tuple[bytes, ...]
-    """The parts of the anchor's state root."""
+    """The six sub-roots that make up the state root of the `anchor` block."""
     genesis_path: tuple[bytes, ...]
-    """Path of block 0 under the anchor's history."""
+    """Inclusion proof of block 0 in the history tree of the `anchor` block."""
     anchor_role: EntryProof
-    """Role ``producer`` of the key that sealed the anchor."""
+    """Proof that the key that signed the `anchor` block had the producer role."""
     pixel_hash: bytes
     proof: AbsenceProof
     links: tuple[Link, ...] = ()
-    """From the genesis to the anchor, which is the last one's block; empty when nothing leads there."""
+    """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
 
     def encode(self) -> bytes:
         """Return the file: magic, version, canonical MessagePack."""
@@ -64,7 +64,7 @@ class AbsenceFile:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a proof-of-absence file. Raises DecodeError if it is malformed or of an unknown version."""
         what = "proof of absence"
         if not data.startswith(MAGIC):
             raise DecodeError(what, expected="a facechain proof of absence", got="other content")
@@ -88,5 +88,5 @@ class AbsenceFile:
 
 
 def is_absence_file(data: bytes) -> bool:
-    """Tell whether a file says that it is a proof of absence."""
+    """Return whether the data starts with the magic bytes of a proof-of-absence file."""
     return data.startswith(MAGIC)

@@ -1,11 +1,12 @@
-"""Links: blocks that a quorum of administrators vouched for, from the genesis to today.
+"""The checkpoint chain: a short proof that a recent block is final, starting from the genesis alone.
 
-Owns the walk along them. Whoever knows the genesis knows the first administrators. A quorum of them signs a
-checkpoint of a block; that block's state names the administrators after it; a quorum of those signs the next one. So
-a few links lead to a recent block without any header between them, and all below that block stands or falls with it.
+The genesis names the first administrators. A quorum of them signs a checkpoint of a block, and that block's
+state names the next set of administrators, who sign the next checkpoint, and so on. Each such step is a
+*link*. A few links authenticate a recent block, and all its ancestors, without the headers in between.
 
-What they rest on is the administrators' word alone: a quorum of keys that once governed together can sign another
-chain, also when they were revoked since. :class:`SeenLink`, what an auditor remembers, narrows that.
+The proof relies only on administrators' signatures. A quorum of former administrators could therefore sign a
+different chain even after being revoked (a long-range attack). An auditor limits this risk by remembering the
+newest link that it has verified (:class:`SeenLink`).
 
 Source: ``docs/protocol.md``, section "Links".
 """
@@ -31,73 +32,73 @@ from ..validation import check_seal
 from .state_proof import EntryProof, check_entry, check_sub_roots, read_sub_roots
 
 MAX_LINKS: Final = 32
-"""Links of one proof. One is enough while a quorum of the genesis' administrators still signs."""
+"""Most checkpoints in one proof. One is enough as long as a quorum of the original administrators still signs."""
 
 MAX_VOTES: Final = 64
 MAX_KEYS: Final = 256
-"""Administrators that a link may name; a chain with more of them has no links."""
+"""Most administrators that a checkpoint link can list. A network with more cannot provide checkpoint chains."""
 
 MAX_LINK_BYTES: Final = 32_768
-"""All parts at their own limits stay below this."""
+"""Size limit of an encoded checkpoint link. A link with every part at its own limit still fits."""
 
 _MAX_VOTE_HEADER_BYTES: Final = 128
 
 SEEN_MAGIC: Final = b"FCSEEN\x00\x00"
 SEEN_VERSION: Final = 1
-"""Version of the file that keeps a :class:`SeenLink`, u16 big-endian after the magic bytes."""
+"""Version of the file format that stores a :class:`SeenLink`, a big-endian u16 after the magic bytes."""
 
 MAX_SEEN_BYTES: Final = 16_384
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Board:
-    """The administrators after a block, and how many of them decide."""
+    """The set of administrators as of some block, and the quorum of them that must agree."""
 
     keys: frozenset[bytes]
     quorum: int | None = None
-    """None while it is that of the genesis."""
+    """Number of administrators who must agree, or None if the quorum of the genesis still applies."""
 
     @classmethod
     def of(cls, genesis: Genesis) -> Self:
-        """Return the first one."""
+        """Return the initial administrators, as named in the genesis."""
         return cls(keys=frozenset(genesis.administrators))
 
     @classmethod
     def decode(cls, value: bytes) -> Self:
-        """Read the state's entry; raises DecodeError."""
+        """Decode the administrators' entry of the chain state. Raises DecodeError if it is malformed."""
         packed, quorum = read_administrators(value)
         keys = split_fixed(packed, "administrators", size=HASH_BYTES, max_items=MAX_KEYS)
         return cls(keys=frozenset(keys), quorum=quorum)
 
     def encode(self) -> bytes:
-        """Return the state's entry."""
+        """Return the administrators and quorum as they are encoded in the chain state."""
         return b"".join(sorted(self.keys)) + (b"" if self.quorum is None else bytes([self.quorum]))
 
     def needed(self, genesis: Genesis) -> int:
-        """Return how many of them decide."""
+        """Return how many of these administrators must agree."""
         return self.quorum or genesis.params.quorum
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Link:
-    """A block, who vouched for it, and who are the administrators after it."""
+    """One step of a checkpoint chain: a block, the votes that made it final, and the administrators after it."""
 
     sealed: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The parts of the block's state root."""
+    """The six sub-roots that make up the block's state root."""
     administrators: EntryProof
-    """The state's list of administrators after the block."""
+    """Proof of the list of administrators in the block's state."""
     votes: tuple[Statement, ...]
-    """Checkpoint statements that name the block, ascending by author."""
+    """The administrators' checkpoint statements for the block, sorted by author."""
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack. Payloads are left out, since they follow from the block."""
+        """Return canonical MessagePack. The votes' payloads are omitted, since they can be rebuilt from the block."""
         votes = [[vote.header_bytes, vote.signature] for vote in self.votes]
         return pack([self.sealed.encode(), b"".join(self.sub_roots), self.administrators.values(), votes])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a checkpoint link. Raises DecodeError if it is malformed."""
         fields = as_array(unpack(data, max_bytes=MAX_LINK_BYTES), "link", 4)
         sealed = SealedHeader.decode(as_bytes(fields[0], "sealed header", size=SEALED_HEADER_BYTES))
         payload = Checkpoint(height=sealed.height, block_hash=sealed.hash).encode()
@@ -110,21 +111,22 @@ class Link:
 
     @property
     def administrators_after(self) -> frozenset[bytes]:
-        """The keys that the entry lists, checked or not; raises DecodeError."""
+        """The administrators' keys that this link claims, unverified until `check` passes. May raise DecodeError."""
         return self.board_after.keys
 
     @property
     def board_after(self) -> Board:
-        """What the entry says, checked or not; raises DecodeError."""
+        """The administrators and quorum that this link claims, unverified until `check` passes. May raise DecodeError."""
         return Board.decode(self.administrators.value or b"")
 
     def check(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
-        """Check that a quorum of the administrators known so far vouches for the block, and who follow them.
+        """Check that a quorum of the ``known`` administrators signed this checkpoint, and verify their successors.
 
-        ``quorum`` is how many of them decide: as in the genesis unless it was changed.
+        ``quorum`` is the number of votes needed, and defaults to that of the genesis.
 
         Raises:
-            ProofError, RuleViolation, DecodeError: a vote, the seal or the state's entry does not hold.
+            ProofError, RuleViolation, DecodeError: a vote, the block's signature or the state proof is
+                invalid.
         """
         check_seal(self.sealed, genesis.network_id)
         self._check_votes(genesis, known, quorum)
@@ -132,7 +134,7 @@ class Link:
         check_entry(self.sub_roots, Bucket.ROLES, ADMINISTRATORS_KEY, self.administrators)
 
     def _check_votes(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None) -> None:
-        """Every vote must count, so that nothing in a link can be changed unnoticed."""
+        """Require every vote to be valid, not just a quorum, so that no byte of the link can be altered unnoticed."""
         what = f"vote for block {self.sealed.height}"
         wanted = sha256(Checkpoint(height=self.sealed.height, block_hash=self.sealed.hash).encode())
         for vote in self.votes:
@@ -147,7 +149,7 @@ class Link:
         self.check_quorum(genesis, known, quorum)
 
     def check_quorum(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
-        """Check that enough of some administrators are among those who voted; raises ProofError."""
+        """Raise ProofError unless the voters include a quorum of the ``known`` administrators."""
         count, needed = len(known & {vote.author for vote in self.votes}), quorum or genesis.params.quorum
         if count < needed:
             raise ProofError(
@@ -167,10 +169,10 @@ def _vote(value: Value, payload: bytes) -> Statement:
 
 
 def check_links(genesis: Genesis, links: Sequence[Link]) -> frozenset[bytes]:
-    """Walk from the genesis along the links; return the administrators after the last one.
+    """Verify a checkpoint chain from the genesis, and return the administrators after its last block.
 
     Raises:
-        ProofError, RuleViolation, DecodeError: a link does not hold, or is not above the one before it.
+        ProofError, RuleViolation, DecodeError: a link is invalid, or not higher than the previous one.
     """
     known, height = Board.of(genesis), 0
     for link in links:
@@ -182,30 +184,30 @@ def check_links(genesis: Genesis, links: Sequence[Link]) -> frozenset[bytes]:
 
 
 class MissingLinks(ProofError):
-    """Links are valid from the genesis, but do not show that the administrators remembered since agree.
+    """A checkpoint chain is valid, but lacks votes from the administrators that the auditor last saw.
 
-    An honest proof that skips a change of administrators looks the same as one forged by retired administrators. Such
-    links contradict nothing, and vouch for nothing.
+    An honest proof that skips a change of administrators looks the same as one forged by former
+    administrators. Such a chain is not treated as a contradiction, but it cannot serve as a trust anchor.
     """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SeenLink:
-    """The newest link of a network that somebody verified, to be remembered for the next time."""
+    """The newest checkpoint of a network that an auditor has verified, stored to check later proofs against."""
 
     network_id: bytes
     height: int
     block_hash: bytes
     time_ms: int
-    """The block's time."""
+    """Timestamp of the checkpointed block."""
     administrators: frozenset[bytes]
-    """Those after the block."""
+    """Public keys of the administrators as of the checkpointed block."""
     quorum: int | None = None
-    """How many of them decide; None while it is as in the genesis."""
+    """Number of administrators who must agree, or None if the quorum of the genesis still applies."""
 
     @classmethod
     def of(cls, genesis: Genesis, link: Link) -> Self:
-        """Remember a link that :func:`check_links` has accepted."""
+        """Summarise a checkpoint link that :func:`check_links` has accepted."""
         after = link.board_after
         return cls(
             network_id=genesis.network_id,
@@ -218,15 +220,17 @@ class SeenLink:
 
     @property
     def board(self) -> Board:
-        """The administrators after the block, and how many of them decide."""
+        """The administrators as of the checkpointed block, with their quorum."""
         return Board(keys=self.administrators, quorum=self.quorum)
 
     def accept(self, genesis: Genesis, links: Sequence[Link]) -> Self:
-        """Return what to remember after seeing more links that :func:`check_links` has accepted.
+        """Return the newest trusted checkpoint after seeing a chain that :func:`check_links` has accepted.
 
         Raises:
-            ProofError: they contradict this one: they are of another network, or have another block at its height.
-            MissingLinks: they end above it, and no quorums lead from the administrators after this one to their end.
+            ProofError: the chain is for another network, or has a different block at this checkpoint's
+                height.
+            MissingLinks: the chain ends above this checkpoint, but no sequence of quorums leads from this
+                checkpoint's administrators to its end.
         """
         if genesis.network_id != self.network_id:
             raise ProofError("network", expected=self.network_id.hex(), got=genesis.network_id.hex())
@@ -250,17 +254,17 @@ class SeenLink:
         return newest
 
     def age_ms(self, now_ms: int) -> int:
-        """Return how long ago the block was made, 0 when its time is ahead of the clock."""
+        """Return the age of the checkpointed block, or 0 if its timestamp is in the future."""
         return max(0, now_ms - self.time_ms)
 
     def encode(self) -> bytes:
-        """Return the content of a file: magic, version, canonical MessagePack."""
+        """Return the file contents: magic bytes, version and canonical MessagePack."""
         values = [self.network_id, self.height, self.block_hash, self.time_ms, self.board.encode()]
         return SEEN_MAGIC + SEEN_VERSION.to_bytes(2, "big") + pack(values)
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a stored checkpoint. Raises DecodeError if the file is malformed or of another version."""
         start = len(SEEN_MAGIC) + 2
         if not data.startswith(SEEN_MAGIC) or len(data) < start:
             raise DecodeError("link file", expected="a facechain link file", got="other content")

@@ -1,10 +1,12 @@
-"""Evidence: all that is needed to check one registered image without a node and without a network.
+"""The proof file (``.fcproof``): all the evidence needed to verify one registered image offline.
 
-Owns the structure and its bytes. It proves nothing by itself: :mod:`.proofs` walks it layer by layer,
-and the node fills it from one snapshot of its store. The *anchor* is the newest header that the
-prover had: its state root commits to the roles of all heights, to the named statements and to the
-hashes of all its ancestors, so everything older hangs on it by Merkle paths. Where administrators vouched for a
-block at or above the batch's, that block is the anchor, and :mod:`.links` lead to it from the genesis.
+This module defines only the structure and its encoding. A node builds the evidence from one snapshot of its
+store, and :mod:`.proofs` verifies it.
+
+Everything is proven relative to one block, the *anchor*. Its state root commits to the roles at every height,
+to the stages and batches, and to the hashes of all earlier blocks, so Merkle paths connect everything older
+to it. If a checkpoint covers the batch, the anchor is the checkpointed block, and a checkpoint chain
+(:mod:`.checkpoint_chain`) leads to it from the genesis. Otherwise the anchor is the node's tip.
 
 Source: ``docs/proof-files.md``.
 """
@@ -26,30 +28,30 @@ from .state_proof import EntryProof, read_path, read_sub_roots
 
 MAGIC: Final = b"FCPROOF\x00"
 VERSION: Final = 3
-"""Newest version of the file format, u16 big-endian after the magic bytes: has what the chain counts of an image."""
+"""Newest version of the proof file format (big-endian u16). It adds the withdrawal and attestation counts."""
 
 VERSION_WITHOUT_COUNTS: Final = 2
-"""Written under protocol version 1, which counts nothing."""
+"""Proof file version used under protocol version 1, whose state has no withdrawal or attestation counts."""
 
 VERSION_WITHOUT_LINKS: Final = 1
-"""Written whenever there are no links either, so that older readers can read it."""
+"""Proof file version used when there are neither counts nor checkpoints, so that older releases can read it."""
 
 SUFFIX: Final = ".fcproof"
 
 MAX_STATEMENTS: Final = 32
-"""Statements besides the batch: its stages, retractions and attestations."""
+"""Most statements in a proof file besides the batch: its stages, withdrawals and attestations."""
 
 MAX_BLOCKS: Final = MAX_STATEMENTS + 1
 MAX_STATEMENT_PAYLOAD_BYTES: Final = 131_072
-"""The longest stage payload takes about 73,000 bytes."""
+"""Size limit of a statement's payload in a proof file. The largest stage payload is about 73,000 bytes."""
 
 MAX_AUTHOR_ROLES: Final = 4
 MAX_LATER: Final = 16
 MAX_LATER_BYTES: Final = 2_048
-"""A retraction with the longest reason stays below this."""
+"""Size limit of a withdrawal that is newer than the proof's last block. The longest allowed reason fits."""
 
 MAX_EVIDENCE_BYTES: Final = 8 * 2**20
-"""All parts at their own limits stay below this."""
+"""Size limit of a proof file. A file with every part at its own limit still fits."""
 
 _PREFIX_BYTES: Final = len(MAGIC) + 2
 _FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION: 17}
@@ -57,11 +59,11 @@ _FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BlockProof:
-    """A sealed header and its path under the anchor's history."""
+    """A signed header, with the proof that it is an ancestor of the evidence's newest block (the anchor)."""
 
     sealed: SealedHeader
     path: tuple[bytes, ...]
-    """Empty when the block is the anchor itself."""
+    """Inclusion proof in the anchor block's history tree. Empty if this block is the anchor itself."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -69,7 +71,7 @@ class BlockProof:
 
     @classmethod
     def of(cls, value: Value) -> BlockProof:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         sealed, path = as_array(value, "block proof", 2)
         return cls(
             sealed=SealedHeader.decode(as_bytes(sealed, "sealed header", size=SEALED_HEADER_BYTES)),
@@ -79,16 +81,16 @@ class BlockProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementProof:
-    """A statement and where it stands in the body of one of the evidence's blocks."""
+    """A statement, with the Merkle proof that it is in the body of one of the evidence's blocks."""
 
     block: int
-    """Index into :attr:`Evidence.blocks`."""
+    """Index in :attr:`Evidence.blocks` of the block that contains the statement."""
     statement: Statement
-    """The batch comes without its payload (empty bytes): the record is proven by its own path."""
+    """The statement. For the batch, the payload is left empty, since the image's record has a proof of its own."""
     index: int
-    """Position in the body."""
+    """Position of the statement in the block's body."""
     count: int
-    """Statements in the body."""
+    """Number of statements in the block's body."""
     byte_count: int
     """Bytes of all statements in the body; part of the body root."""
     tree_root: bytes
@@ -112,7 +114,7 @@ class StatementProof:
 
     @classmethod
     def of(cls, value: Value) -> StatementProof:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         fields = as_array(value, "statement proof", 9)
         return cls(
             block=as_uint(fields[0], "block", U32),
@@ -131,10 +133,10 @@ class StatementProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordProof:
-    """One record of the batch and its path under the records root."""
+    """One image record, with its inclusion proof against the batch's records root."""
 
     record: bytes
-    """70 bytes."""
+    """The encoded image record (70 bytes)."""
     index: int
     path: tuple[bytes, ...]
 
@@ -144,7 +146,7 @@ class RecordProof:
 
     @classmethod
     def of(cls, value: Value) -> RecordProof:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         record, index, path = as_array(value, "record proof", 3)
         return cls(
             record=as_bytes(record, "record", size=RECORD_BYTES),
@@ -155,11 +157,11 @@ class RecordProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckpointProof:
-    """The highest checkpoint of the anchor's state, or that there is none, and its block's place."""
+    """Proof of the highest checkpoint in the state of the evidence's newest block, or that there is none."""
 
     entry: EntryProof
     path: tuple[bytes, ...]
-    """Path of the checkpoint's block under the anchor's history; empty without a checkpoint."""
+    """Inclusion proof of the checkpointed block in the history tree. Empty if there is no checkpoint."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -167,19 +169,19 @@ class CheckpointProof:
 
     @classmethod
     def of(cls, value: Value) -> CheckpointProof:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         entry, path = as_array(value, "checkpoint proof", 2)
         return cls(entry=EntryProof.of(entry), path=read_path(path, "checkpoint path"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Counts:
-    """What the anchor's state counts of the image; since protocol version 2."""
+    """Proofs of how many keys withdrew and attested an image. Available since protocol version 2."""
 
     withdrawn: EntryProof
-    """How many keys withdrew it."""
+    """Proof of the number of keys that withdrew the image."""
     attested: EntryProof
-    """How many keys attested it."""
+    """Proof of the number of keys that attested the image."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -187,44 +189,48 @@ class Counts:
 
     @classmethod
     def of(cls, value: Value) -> Counts:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proofs from their decoded MessagePack array. Raises DecodeError if it is malformed."""
         withdrawn, attested = as_array(value, "counts", 2)
         return cls(withdrawn=EntryProof.of(withdrawn), attested=EntryProof.of(attested))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
-    """The evidence for one registered image. ``blocks[0]`` holds the batch; ``statements`` are about it."""
+    """The contents of a proof file: the evidence that one image is registered.
+
+    ``anchor`` is the newest block of the evidence, and all state proofs refer to its state root.
+    ``blocks[0]`` is the block that contains the image's batch.
+    """
 
     genesis: bytes
     """Encoded genesis, signatures included."""
     anchor: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The parts of the anchor's state root, in the order of ``SUB_ROOTS``."""
+    """The sub-roots that make up the `anchor` block's state root, in the order of ``SUB_ROOTS``."""
     genesis_path: tuple[bytes, ...]
-    """Path of block 0 under the anchor's history."""
+    """Inclusion proof of block 0 in the history tree of the `anchor` block."""
     anchor_role: EntryProof
-    """Role ``producer`` of the key that sealed the anchor."""
+    """Proof that the key that signed the `anchor` block had the producer role."""
     blocks: tuple[BlockProof, ...]
     ancestors: tuple[Header, ...]
-    """The (up to 11) headers before ``blocks[0]``, oldest first: its median time past."""
+    """Up to 11 headers before the batch's block, oldest first, from which its median time past is computed."""
     sealer_role: EntryProof
-    """Role ``producer`` of the key that sealed ``blocks[0]``."""
+    """Proof that the key that signed the batch's block had the producer role."""
     author_roles: tuple[EntryProof, ...]
-    """Every role that may send batches, of the batch's author, ascending by role."""
+    """Proofs of the batch author's entry for each role that may register images, in role order."""
     batch: StatementProof
     batch_entry: EntryProof
-    """What the state says of the batch: height, author, retracted or not."""
+    """Proof of the batch's entry in the state, which gives its height, its author and whether it was withdrawn."""
     record: RecordProof
     statements: tuple[StatementProof, ...]
-    """Stages that the batch builds on, retractions and attestations of it."""
+    """Related statements, such as the stages that the batch builds on, withdrawals and attestations."""
     checkpoint: CheckpointProof
     links: tuple[Link, ...] = ()
-    """From the genesis to the anchor, which is the last one's block; empty when nothing leads there."""
+    """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
     later: tuple[Statement, ...] = ()
-    """Retractions of the batch, the record or a stage that came after the anchor; only with links."""
+    """Withdrawals of the image, its batch or a stage that are newer than the `anchor` block. Requires `links`."""
     counts: Counts | None = None
-    """None under protocol version 1."""
+    """Proofs of how many keys withdrew and attested the image. None under protocol version 1."""
 
     def encode(self) -> bytes:
         """Return the proof file: magic, version, canonical MessagePack."""
@@ -233,9 +239,10 @@ class Evidence:
         return before + pack(self.record.values()) + after + counts
 
     def around_record(self) -> tuple[bytes, bytes]:
-        """Return the proof file's bytes before and after the record, without the counts, which come last.
+        """Return the proof file's bytes before and after the record, excluding the counts at the end.
 
-        They are the same for every record that nobody names.
+        Both parts are the same for all records of a batch that no statement mentions individually, so they
+        can be reused.
         """
         before: list[object] = [
             self.genesis,
@@ -259,16 +266,16 @@ class Evidence:
             version = VERSION_WITHOUT_COUNTS if self.counts is None else VERSION
             after += [[link.encode() for link in self.links], [item.encode() for item in self.later]]
         size = _FIELDS[version]
-        head = pack([None] * size)[:-size]  # each of these takes one byte
+        head = pack([None] * size)[:-size]  # keep only the array prefix: each None is one byte
         prefix = MAGIC + version.to_bytes(2, "big") + head
         return prefix + b"".join(map(pack, before)), b"".join(map(pack, after))
 
     @classmethod
     def decode(cls, data: bytes) -> Evidence:
-        """Read a proof file.
+        """Decode a proof file without verifying it.
 
         Raises:
-            DecodeError: not a proof file, of another version, malformed or over a limit.
+            DecodeError: it is not a proof file, has an unknown version, is malformed or exceeds a limit.
         """
         size = _FIELDS[read_version(data)]
         fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=MAX_EVIDENCE_BYTES), "evidence", size)
@@ -304,7 +311,7 @@ class Evidence:
 
 
 def read_version(data: bytes) -> int:
-    """Return the version of a proof file; raises DecodeError."""
+    """Return the format version of a proof file. Raises DecodeError if it is not one or the version is unknown."""
     if len(data) > MAX_EVIDENCE_BYTES:
         raise DecodeError(
             "proof file", expected=f"at most {MAX_EVIDENCE_BYTES} bytes", got=f"{len(data)} bytes"

@@ -1,6 +1,7 @@
-"""Checks of single parts of evidence: one header, one statement and its place, one entry of the state.
+"""Checks of individual parts of a proof: a header, a statement's inclusion in a block, or a state entry.
 
-Owns no order of checks; :mod:`.proofs` walks them for an image, :mod:`.proof_files` for a role.
+:mod:`.proofs`, :mod:`.judged_absence` and :mod:`.proof_files` combine them to verify a registration, an
+absence and a role.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from .state_proof import EntryProof, check_role_entry
 
 
 def check_signed(statement: Statement, network_id: bytes) -> None:
-    """Check that a statement's author signed it with this payload; raises ProofError."""
+    """Raise ProofError unless the statement's author signed it and its payload matches its header."""
     if sha256(statement.payload) != statement.header.payload_hash:
         raise ProofError("payload", expected=statement.header.payload_hash.hex(), got="another")
     if not statement.has_valid_signature(network_id):
@@ -34,7 +35,7 @@ def check_signed(statement: Statement, network_id: bytes) -> None:
 
 
 def check_after_genesis(header: Header, genesis: Genesis) -> None:
-    """Check that a block is later than block 0, as the rules of headers imply; raises ProofError."""
+    """Raise ProofError unless the block's timestamp is after that of the genesis, as the header rules imply."""
     if header.height > 0 and header.time_ms <= genesis.time_ms:
         raise ProofError(
             f"time of block {header.height}",
@@ -44,7 +45,7 @@ def check_after_genesis(header: Header, genesis: Genesis) -> None:
 
 
 def check_sealed(sealed: SealedHeader, network_id: bytes) -> None:
-    """Check version and seal of a header; raises ProofError."""
+    """Raise ProofError unless the header has a supported version and a valid producer signature."""
     if sealed.header.version not in SUPPORTED_VERSIONS:
         known = ", ".join(map(str, sorted(SUPPORTED_VERSIONS)))
         raise ProofError(
@@ -57,7 +58,7 @@ def check_sealed(sealed: SealedHeader, network_id: bytes) -> None:
 
 
 def check_bits(header: Header, params: Params) -> None:
-    """Check that a header's target is one that the network could ask for; raises ProofError."""
+    """Raise ProofError unless the header's proof-of-work target is possible under the network's parameters."""
     if params.retarget is Retarget.FIXED:
         if header.bits != fixed_bits(params.fixed_digits):
             raise ProofError(
@@ -70,7 +71,7 @@ def check_bits(header: Header, params: Params) -> None:
 
 
 def check_paid(header: Header) -> None:
-    """Check that a header has the work that it claims; raises ProofError."""
+    """Raise ProofError unless the header's hash meets its own proof-of-work target."""
     if not meets_target(header.hash, header.bits):
         raise ProofError("work", expected=f"below the target of {header.bits:#010x}", got=header.hash.hex())
 
@@ -78,7 +79,10 @@ def check_paid(header: Header) -> None:
 def check_producer(
     sub_roots: tuple[bytes, ...], sealed: SealedHeader, role: EntryProof, what: str = "seal"
 ) -> None:
-    """Check that the key that sealed a block was a producer then, by a later state; raises ProofError, DecodeError."""
+    """Check against a later state's ``sub_roots`` that the block's signer had the producer role at that height.
+
+    Raises ProofError if not, and DecodeError if the role entry is malformed.
+    """
     producer, height = sealed.header.producer, sealed.height
     if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
         raise ProofError(what, expected=f"a producer at height {height}", got=producer.hex())
@@ -87,10 +91,10 @@ def check_producer(
 def check_linked(
     genesis: Genesis, links: Sequence[Link], anchor: SealedHeader, seen: SeenLink | None
 ) -> None:
-    """Check that links, if there are any, lead to the anchor, and do not contradict the link seen before.
+    """Check that the checkpoint chain, if any, ends at ``anchor`` and agrees with the checkpoint ``seen`` earlier.
 
     Raises:
-        ProofError, RuleViolation, DecodeError: a link does not hold.
+        ProofError, RuleViolation, DecodeError: a link is invalid or contradicts ``seen``.
     """
     if not links:
         return
@@ -100,12 +104,12 @@ def check_linked(
             "last link", expected=f"the tip {anchor.hash.hex()}", got=links[-1].sealed.hash.hex()
         )
     if seen is not None:
-        with suppress(MissingLinks):  # no contradiction; the judgement does not let such links vouch
+        with suppress(MissingLinks):  # not a contradiction, but no trust anchor either
             seen.accept(genesis, links)
 
 
 def confirm(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:
-    """Return a header's confirmations on a proven chain of headers of the same network; raises ProofError."""
+    """Return the confirmations of ``anchor`` on a light client's best chain. Raises ProofError if it is not on it."""
     if headers.genesis.network_id != genesis.network_id:
         raise ProofError(
             "network of the headers", expected=genesis.network_id.hex(), got=headers.genesis.network_id.hex()
@@ -114,7 +118,7 @@ def confirm(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int
 
 
 def check_in_body(proof: StatementProof, header: Header) -> None:
-    """Check that a statement stands in the body that a header commits to; raises ProofError."""
+    """Raise ProofError unless the statement is in the body that the header commits to."""
     sizes = struct.pack(">QQ", proof.count, proof.byte_count)
     root = tagged_hash(BODY_TAG, sizes, proof.tree_root)
     if root != header.body_root:
@@ -129,7 +133,7 @@ def check_in_body(proof: StatementProof, header: Header) -> None:
 
 
 def read_checkpoint(value: bytes) -> tuple[int, bytes]:
-    """Read the state's checkpoint entry as (height, block hash); raises DecodeError."""
+    """Decode the state's checkpoint entry as (height, block hash). Raises DecodeError if it is malformed."""
     if len(value) != 8 + HASH_BYTES:
         raise DecodeError("checkpoint", expected=f"{8 + HASH_BYTES} bytes", got=f"{len(value)} bytes")
     return int.from_bytes(value[:8], "big"), value[8:]

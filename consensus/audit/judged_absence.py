@@ -1,7 +1,7 @@
-"""The judgement on a proof that pixels are not registered.
+"""Verifies a proof that an image's pixels are not registered, and decides what it shows.
 
-Owns the order of its checks. A stranger's chain has as little in it as one likes, so the proof counts only when
-something of the auditor's own vouches for its tip (:class:`.judgement.Own`).
+Anyone can create an empty chain on which nothing is registered. The proof therefore counts only if one of the
+auditor's trust anchors (:class:`.judgement.Own`) covers its newest block.
 
 Source: ``docs/proof-files.md``, section "Proof of absence".
 """
@@ -35,26 +35,26 @@ from .state_proof import INDEX_ROOT, check_ancestor, check_sub_roots
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedAbsence:
-    """What a proof of absence is worth to somebody."""
+    """The result of verifying a proof of absence against the auditor's trust anchors."""
 
     result: Result
-    """NOT_FOUND when it is proven and the chain counts, else UNVOUCHED or FAILED."""
+    """NOT_FOUND if the proof is valid and trusted, UNVOUCHED if it lacks a trust anchor, and otherwise FAILED."""
     headline: str
-    """The sentence that matters."""
+    """The result as one sentence for the user."""
     verdict: Verdict
     pixel_hash: bytes
     height: int
-    """The block up to which nothing has these pixels."""
+    """Height of the block up to which the pixels are not registered."""
     block_hash: bytes
     time_ms: int
-    """The block's time."""
+    """Timestamp of the block up to which the pixels are not registered."""
     voucher: Voucher | None
     seen: SeenLink | None
-    """What to remember as the newest link: that of the file, or the one known before."""
+    """The newest trusted checkpoint, for the caller to store: the one from this proof, or the previous one."""
 
 
 def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = None) -> JudgedAbsence:
-    """Check a proof of absence for the pixels in hand, if there are any. Never raises for what is in the file."""
+    """Verify a proof of absence, for ``pixel_hash`` if given. A bad proof gives FAILED, not an exception."""
     anchor, seen = file.anchor, own.seen
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
     verdict = walk_layers(_Walk(file, replace(own, headers=headers), pixel_hash), _LAYERS)
@@ -87,7 +87,7 @@ def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = Non
 
 
 class _Walk:
-    """The checks of one file. Each returns what it found, or raises ConsensusError."""
+    """The checks of one proof of absence. Each returns a status and a detail, or raises ConsensusError."""
 
     def __init__(self, file: AbsenceFile, own: Own, pixel_hash: bytes | None) -> None:
         self.file = file
@@ -97,7 +97,7 @@ class _Walk:
 
     @cached_property
     def genesis(self) -> Genesis:
-        """The genesis, its signatures checked."""
+        """The decoded genesis, with its signatures verified."""
         return read_known_genesis(self.file.genesis)
 
     def check_pixels(self) -> Row:
@@ -138,7 +138,7 @@ class _Walk:
         )
 
     def check_index(self) -> Row:
-        """Below version 2 a state commits to no records, so that an empty index says nothing."""
+        """Check the record index proof. Under protocol version 1 the index is always empty and proves nothing."""
         version = self.anchor.header.version
         if not has_second_rules(version):
             raise ProofError("header version", expected="2 or later, which commits to records", got=version)

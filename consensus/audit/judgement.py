@@ -1,7 +1,8 @@
-"""The answer to an audit: verified, withdrawn, disputed, failed, or that nothing of one's own vouches for the chain.
+"""Turns evidence into the result of an audit, which the CLI, the explorer and the Python API all show.
 
-Owns the one judgement that commands, pages and programs show. Evidence comes from anybody, so layers that hold are not
-enough: those of a stranger's chain hold too. What counts is what the auditor brings along (:class:`Own`).
+Evidence can come from anyone, and a proof from an attacker's own chain passes every check too. An image is
+therefore *verified* only if one of the auditor's trust anchors (:class:`Own`) covers the evidence.
+Withdrawals and disputed keys are then taken into account.
 
 Source: ``docs/audit.md``.
 """
@@ -40,7 +41,7 @@ UNVOUCHED_TEXT: Final = "you have no trust anchor for this chain"
 
 
 class Voucher(StrEnum):
-    """What of one's own vouches for the tip of evidence."""
+    """The kind of trust anchor that covers a proof: a known block, the auditor's headers, or a checkpoint chain."""
 
     BLOCK = "block"
     HEADERS = "headers"
@@ -49,80 +50,84 @@ class Voucher(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Own:
-    """What an auditor has from elsewhere than the evidence. Without any of it, nothing can be verified."""
+    """The auditor's trust anchors, obtained independently of the evidence. Verification needs at least one."""
 
     network_id: bytes | None = None
-    """The network that counts. Its genesis names the administrators from whom links lead on."""
+    """Id of the trusted network. Its genesis names the administrators from whom a checkpoint chain starts."""
     headers: LightClient | None = None
-    """A chain of headers that one keeps and checks oneself."""
+    """A light client with block headers that the auditor has verified itself."""
     seen: SeenLink | None = None
-    """The newest link seen so far of that network."""
+    """The newest checkpoint of the trusted network that the auditor has verified so far."""
     block: bytes | None = None
-    """Hash of a block on the chain of one's own full node."""
+    """Hash of a block that the auditor's own full node has on its chain."""
 
 
 class Anchored(Protocol):
-    """Anything that proves something under the state of a block."""
+    """Any proof that is made against the state root of one block, its *anchor*."""
 
     @property
     def genesis(self) -> bytes:
-        """Encoded genesis."""
+        """The encoded genesis of the proof's network."""
         ...
 
     @property
     def anchor(self) -> SealedHeader:
-        """The block."""
+        """Header of the block whose state root the proof refers to."""
         ...
 
     @property
     def links(self) -> Sequence[Link]:
-        """From the genesis to the anchor; empty when nothing leads there."""
+        """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JudgedClaim:
-    """One registration."""
+    """The result of auditing one registration of an image."""
 
     result: Result
     verdict: Verdict
     story: Story | None
-    """What the evidence tells; None when a layer failed."""
+    """The image's provenance according to the evidence, or None if a check failed."""
     voucher: Voucher | None
     as_of_ms: int
-    """Time of the evidence's tip. Of what came later it knows withdrawals at most."""
+    """Timestamp of the newest block in the evidence. Of later events, the evidence can show only withdrawals."""
     reasons: tuple[Reason, ...]
-    """What speaks against it, the gravest first."""
+    """Problems with this registration, such as a withdrawal or a disputed key."""
     seen: SeenLink | None
-    """What to remember as the newest link: that of the evidence, or the one known before."""
+    """The newest trusted checkpoint, for the caller to store: the one from this evidence, or the previous one."""
 
     @property
     def author(self) -> str:
-        """Who made it, for a sentence; empty when a layer failed."""
+        """The author's name or shortened key, for use in a sentence. Empty if a check failed."""
         return "" if self.story is None else author_label(self.story.author, self.story.author_name)
 
     @property
     def is_of_the_file(self) -> bool:
-        """Tell whether this very file was registered, not another one with its pixels."""
+        """Whether the audited file itself was registered, and not just another file with the same pixels."""
         return self.verdict.layers[0].status is Status.PASSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Judgement:
-    """The answer about an image, from all its registrations."""
+    """The overall result of auditing an image, combining all its registrations."""
 
     result: Result
     severity: Severity
     headline: str
-    """The sentence that matters."""
+    """The result as one sentence for the user."""
     reasons: tuple[Reason, ...]
-    """What speaks against the image, the gravest first."""
+    """Problems found with the image, most severe first."""
     claims: tuple[JudgedClaim, ...]
-    """In the order in which they were given."""
+    """The result for each registration, in the order in which the evidence was given."""
     primary: JudgedClaim | None
-    """The claim to tell about: the one that decides, or the file's own if both are verified. None without claims."""
+    """The registration to show to the user, or None if there are none.
+
+    It is the one that decides the result or, if that is verified, preferably a verified one of this exact
+    file.
+    """
     search: Search | None = None
-    """Where the image was looked for without success."""
+    """The state of the node that was searched, if the image itself was not found there."""
 
 
 def judge(
@@ -134,15 +139,17 @@ def judge(
     change: str = "",
     search: Search | None = None,
 ) -> Judgement:
-    """Judge an image by the registrations of its pixels, oldest first.
+    """Audit an image, given the evidence for each registration of its pixels, oldest first.
 
-    With ``distance`` the image itself is not registered, and the claims are those of the image that it looks like, at
-    so many bits; ``change`` says what was done to that one, such as `mirrored`.
+    If ``distance`` is given, the image itself is not registered, and ``claims`` belong to a visual match
+    whose perceptual hash differs by that many bits. ``change`` names the transform that matched, such as
+    `mirrored`.
 
-    ``search`` tells where the image itself was not found. Where that may have gaps, it is neither *not found* nor
-    *altered*.
+    ``search`` describes the node on which the image itself was not found. If that node may lack
+    registrations, the result is *cannot tell* instead of *not found* or *altered*.
 
-    Claims that fail, or that nothing vouches for, are left aside. Of the others the oldest decides (`outcome.deciding`).
+    Registrations that fail a check or lack a trust anchor are ignored if there are better ones. Of the rest,
+    the oldest decides (`outcome.deciding`).
     """
     judged = tuple(judge_claim(evidence, subject, own) for evidence in claims)
     gaps = () if search is None else search.gaps(own.network_id)
@@ -177,16 +184,17 @@ def judge_copy(
     is_confirmed: bool = True,
     may_be_copy: bool = True,
 ) -> Judgement:
-    """Judge an image that is not registered by the judgement on the registered image that it matches.
+    """Derive the result for an unregistered image from the result for a registered image that it matches.
 
     Args:
-        original: the judgement on the registered image.
-        how: how it was found, such as `distance 12, mirrored`.
-        search: where the image itself was not found.
-        gaps: why that search may have missed it.
-        is_confirmed: a comparison shows that it is a copy. Otherwise it only resembles the registered image.
-        may_be_copy: False if a comparison found differences and nothing else ties the two. A withdrawal is then
-            reported, but does not become this image's result.
+        original: the result for the registered image.
+        how: a description of the match, such as `distance 12, mirrored`.
+        search: the node on which the image itself was not found.
+        gaps: reasons why that search may have missed it.
+        is_confirmed: a pixel comparison shows that it is a copy. Otherwise it only resembles the registered
+            image.
+        may_be_copy: False if a comparison found differences and nothing else ties the two. A withdrawal is
+            then reported, but does not become this image's result.
     """
     story = None if original.primary is None else original.primary.story
     if story is None or original.result is Result.UNVOUCHED:
@@ -214,7 +222,7 @@ def judge_copy(
 
 
 def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
-    """Judge an image that `search` did not find; `gaps` say why it may have missed it."""
+    """Return the result for an image that `search` did not find. `gaps` are reasons why it may have been missed."""
     where = "this network" if search is None else search.where
     headline = f"not registered on {where}"
     if gaps:
@@ -231,7 +239,7 @@ def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
 
 
 def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
-    """Judge one registration. Never raises for what is in the evidence."""
+    """Audit one registration against the auditor's trust anchors. Bad evidence gives FAILED, not an error."""
     anchor = evidence.anchor
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
     verdict = verify_evidence(
@@ -268,7 +276,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
 
 
 def voucher_of(evidence: Anchored, own: Own, headers: LightClient | None) -> Voucher | None:
-    """Return what vouches for the tip of evidence whose layers hold."""
+    """Return which trust anchor covers the newest block of already verified evidence, or None if none does."""
     if own.block == evidence.anchor.hash:
         return Voucher.BLOCK
     if headers is not None:
@@ -277,7 +285,7 @@ def voucher_of(evidence: Anchored, own: Own, headers: LightClient | None) -> Vou
 
 
 def links_vouch(evidence: Anchored, own: Own) -> bool:
-    """Tell whether valid evidence has links that the auditor can follow, from the remembered link if there is one."""
+    """Return whether verified evidence has a checkpoint chain that continues from the auditor's trust anchors."""
     if not evidence.links or own.network_id is None:
         return False
     try:
@@ -289,7 +297,10 @@ def links_vouch(evidence: Anchored, own: Own) -> bool:
 
 
 def newest_link(evidence: Anchored, own: Own) -> SeenLink:
-    """Return the newest link after this evidence, which has some; ProofError when they contradict the one seen."""
+    """Return the newest trusted checkpoint after this evidence, which must have a checkpoint chain.
+
+    Raises ProofError if that chain does not continue from the checkpoint that the auditor saw before.
+    """
     genesis = read_known_genesis(evidence.genesis)
     if own.seen is None:
         return SeenLink.of(genesis, evidence.links[-1])
@@ -297,7 +308,7 @@ def newest_link(evidence: Anchored, own: Own) -> SeenLink:
 
 
 def _unvouched(evidence: Evidence, own: Own) -> Reason:
-    """Say what is missing, and how to get it."""
+    """Explain why no trust anchor covers the evidence, and what the user can do about it."""
     why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
     if evidence.links and own.network_id is not None and own.seen is not None:
@@ -315,10 +326,10 @@ def _unvouched(evidence: Evidence, own: Own) -> Reason:
 
 
 def _counting(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
-    """Return the claims that count, oldest first: those on a chain that counts, else those that hold, else all."""
+    """Return the best registrations, oldest first: those with a trust anchor, else the valid ones, else all."""
     sound = [claim for claim in claims if claim.voucher is not None]
     found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims
-    # The order in which a node hands them out is only its word; their heights are proven.
+    # Sort by the proven heights, because the order in which a node sent them cannot be trusted.
     return sorted(found, key=lambda claim: 0 if claim.story is None else claim.story.height)
 
 

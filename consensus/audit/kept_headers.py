@@ -1,7 +1,7 @@
-"""The end of one's own chain of headers, kept so that a light client can go on from there.
+"""The file in which a light client saves its most recent headers, so that it can resume later.
 
-Owns what is kept and its bytes. It is to be read by who wrote it: nothing here is proven, so it may come from nobody
-else. Headers that hang together and paid for their work show that the file is whole.
+The file contains no signatures or proofs, so it must never be accepted from anyone else. Decoding checks hash
+links and proof of work only to detect corruption.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from ..work import meets_target
 
 MAGIC: Final = b"FCKEPT\x00\x00"
 VERSION: Final = 1
-"""Version of the file, u16 big-endian after the magic bytes."""
+"""Version of the saved headers format, a big-endian u16 after the magic bytes."""
 
 MAX_HEADERS: Final = 4_096
 _MAX_BYTES: Final = MAX_HEADERS * HEADER_BYTES + 256
@@ -27,25 +27,25 @@ _PREFIX_BYTES: Final = len(MAGIC) + 2
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptHeaders:
-    """The newest headers of a light client, from which it can continue."""
+    """The most recent headers of a light client, saved so that it can resume."""
 
     network_id: bytes
     first_time_ms: int
-    """Time of block 1, from which the targets of all later blocks follow; that of block 0 while there is no other."""
+    """Timestamp of block 1, the anchor of the difficulty algorithm. That of block 0 if there is no block 1 yet."""
     chainwork: int
-    """Work from where the client started up to the first of the headers."""
+    """Cumulative work from the light client's starting block to the header at which it resumes."""
     headers: tuple[Header, ...]
-    """Consecutive ones of the best chain, the tip last."""
+    """Consecutive headers of the best chain, ending with the tip."""
 
     def encode(self) -> bytes:
-        """Return the content of a file: magic, version, canonical MessagePack."""
+        """Return the file contents: magic bytes, version and canonical MessagePack."""
         headers = b"".join(header.encode() for header in self.headers)
         work = self.chainwork.to_bytes(HASH_BYTES, "big")
         return MAGIC + VERSION.to_bytes(2, "big") + pack([self.network_id, self.first_time_ms, work, headers])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError, also when the headers do not hang together."""
+        """Decode a saved headers file. Raises DecodeError if it is malformed or the headers do not form a chain."""
         if data[:_PREFIX_BYTES] != MAGIC + VERSION.to_bytes(2, "big"):
             raise DecodeError("kept headers", expected=f"a file of version {VERSION}", got="other content")
         fields = as_array(unpack(data[_PREFIX_BYTES:], max_bytes=_MAX_BYTES), "kept headers", 4)

@@ -1,13 +1,12 @@
-"""A light client: the best chain of headers whose seals are authorised, kept without states and bodies.
+"""A light client, which follows the best chain of headers without downloading bodies or state.
 
-Owns which headers it takes, and which of their chains it follows. A header comes with its seal and with the proof
-that the sealing key was a producer under the parent's state root (:class:`ProvenHeader`); every rule of headers is
-checked besides. It does no I/O: the caller hands in headers and the clock.
+Each header comes with its producer's signature and a Merkle proof, against the parent's state root, that this
+key has the producer role (:class:`ProvenHeader`). All other header rules are checked too. The caller supplies
+the headers and the time; this module does no I/O.
 
-What it rests on: the first header that a stranger seals has a parent that authorised producers made, and no proof
-leads from that parent's state root to the stranger's key. So work without a producer's key gets nowhere. What it
-cannot see is a body: a producer who commits to a false state deceives it for as long as that producer's branch has
-the most work.
+Hash power alone cannot deceive the client. An outsider's first header must build on a block by an authorised
+producer, whose state root cannot prove the outsider's key. However, the client sees no bodies, so an
+authorised producer that commits to a false state deceives it for as long as that branch has the most work.
 
 Source: ``docs/protocol.md``, section "Light clients".
 """
@@ -43,18 +42,18 @@ from .state_proof import (
 )
 
 MAX_PROVEN_HEADER_BYTES: Final = 81_920
-"""A sealed header, the sub-roots, the longest role entry and the longest sparse proof stay below this."""
+"""Size limit of a header with its role proof. The longest role entry and the longest sparse proof still fit."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProvenHeader:
-    """A sealed header and what shows that its seal is authorised."""
+    """A signed header, with the proof that its signer had the producer role."""
 
     sealed: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The parts of the parent's state root."""
+    """The six sub-roots that make up the parent block's state root."""
     role: EntryProof | None
-    """The producer's role under them; None where it was given before under the same sub-root of roles."""
+    """Proof of the signer's producer role. None if it was sent earlier and the roles have not changed since."""
 
     def encode(self) -> bytes:
         """Return canonical MessagePack."""
@@ -63,7 +62,7 @@ class ProvenHeader:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a header with its role proof. Raises DecodeError if it is malformed."""
         sealed, roots, role = as_array(unpack(data, max_bytes=MAX_PROVEN_HEADER_BYTES), "proven header", 3)
         return cls(
             sealed=SealedHeader.decode(as_bytes(sealed, "sealed header", size=SEALED_HEADER_BYTES)),
@@ -73,12 +72,12 @@ class ProvenHeader:
 
 
 class LightNode(HeaderNode):
-    """A header that was taken."""
+    """A header that the light client has accepted, kept together with its encoded bytes."""
 
     __slots__ = ("encoded",)
 
     def __init__(self, header: Header, parent: HeaderNode | None, *, chainwork: int) -> None:
-        """Describe a header that the caller checked."""
+        """Create the node for a header that the caller has checked."""
         super().__init__(
             block_hash=header.hash,
             height=header.height,
@@ -91,26 +90,26 @@ class LightNode(HeaderNode):
 
     @property
     def state_root(self) -> bytes:
-        """The state root that the children's proofs lead to."""
+        """The header's state root, against which the role proofs of its children are checked."""
         return unpack_header(self.encoded)[4]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrustedStart:
-    """A block that the user trusts by its hash, with what the rules need of the blocks before it."""
+    """A block from which a light client can start instead of the genesis, because the user trusts its hash."""
 
     sealed: SealedHeader
     ancestors: tuple[Header, ...]
-    """The headers right before it, oldest first: as many as `context_headers` less one, or down to block 0."""
+    """The headers just before the trusted block, oldest first: `context_headers` minus one, or all if fewer exist."""
     sub_roots: tuple[bytes, ...]
-    """The parts of its own state root."""
+    """The six sub-roots that make up the trusted block's state root."""
     first: Header
-    """Block 1, from which the targets of all later blocks follow."""
+    """Header of block 1, the anchor from which the difficulty of all later blocks is computed."""
     first_path: tuple[bytes, ...]
-    """Its path under the history; empty when the trusted block is block 1 itself."""
+    """Inclusion proof of block 1 in the trusted block's history tree. Empty if the trusted block is block 1."""
 
     def check(self, genesis: Genesis, trusted_hash: bytes) -> None:
-        """Check that all of it follows from the hash; raises ProofError, RuleViolation."""
+        """Verify every field against ``trusted_hash``. Raises ProofError or RuleViolation on a mismatch."""
         block = self.sealed.header
         if block.hash != trusted_hash or block.height < 1:
             raise ProofError("trusted block", expected=trusted_hash.hex(), got=block.hash.hex())
@@ -138,7 +137,10 @@ class TrustedStart:
 
 
 class LightClient:
-    """Follows the best chain of headers that producers signed. Start with :meth:`from_genesis` or :meth:`from_trusted`."""
+    """Follows the best chain of headers signed by authorised producers.
+
+    Create one with :meth:`from_genesis`, :meth:`from_trusted` or :meth:`from_kept`.
+    """
 
     def __init__(
         self,
@@ -148,9 +150,10 @@ class LightClient:
         max_reorg: int = UNLIMITED_REORG,
         pinned: Mapping[int, bytes] = MappingProxyType({}),
     ) -> None:
-        """Begin at ``base``; no chain that leaves it is followed.
+        """Start at the header ``base``. Only its descendants are ever followed.
 
-        ``max_reorg`` and ``pinned`` (block hashes by height) are the user's own limits, as those of a full node.
+        As in a full node, ``max_reorg`` limits the depth of a reorganisation, and ``pinned`` maps heights to
+        the block hashes that the user requires there.
         """
         self.genesis = genesis
         self._max_reorg = max_reorg
@@ -158,7 +161,7 @@ class LightClient:
         self.nodes: dict[bytes, LightNode] = {base.hash: base}
         self._active: list[LightNode] = [base]
         self._entries: dict[tuple[bytes, bytes], RoleEntry] = {}
-        """What was proven of (sub-root of roles, key)."""
+        """Cache of proven producer roles, keyed by (roles sub-root, public key)."""
 
     @classmethod
     def from_genesis(
@@ -168,7 +171,7 @@ class LightClient:
         max_reorg: int = UNLIMITED_REORG,
         pinned: Mapping[int, bytes] = MappingProxyType({}),
     ) -> Self:
-        """Start with block 0, whose state the genesis gives."""
+        """Create a light client that starts at block 0."""
         block, _ = genesis_block(genesis)
         return cls(genesis, LightNode(block.header, None, chainwork=0), max_reorg=max_reorg, pinned=pinned)
 
@@ -182,10 +185,10 @@ class LightClient:
         max_reorg: int = UNLIMITED_REORG,
         pinned: Mapping[int, bytes] = MappingProxyType({}),
     ) -> Self:
-        """Start with a block that the user trusts; work is counted from there.
+        """Create a light client that starts at a block that the user trusts. Work is counted from there.
 
         Raises:
-            ProofError, RuleViolation: the start does not follow from the hash.
+            ProofError, RuleViolation: ``start`` does not match ``trusted_hash``.
         """
         start.check(genesis, trusted_hash)
         below: LightNode | None = None
@@ -197,14 +200,14 @@ class LightClient:
 
     @classmethod
     def from_kept(cls, genesis: Genesis, kept: KeptHeaders, *, max_reorg: int = UNLIMITED_REORG) -> Self:
-        """Go on from headers that :meth:`keep` returned.
+        """Resume a light client from the headers that :meth:`keep` returned.
 
         Raises:
-            ProofError: they are of another network, or too few.
+            ProofError: the headers are from another network, or there are too few.
         """
         if kept.network_id != genesis.network_id:
             raise ProofError("network", expected=genesis.network_id.hex(), got=kept.network_id.hex())
-        # The rules of the next header look at some before the first one that this client can answer for.
+        # The first headers serve only as context for validating new ones; the client starts after them.
         below = 0 if kept.headers[0].height == 0 else context_headers(genesis.params) - 1
         if len(kept.headers) <= below:
             raise ProofError("kept headers", expected=f"more than {below}", got=len(kept.headers))
@@ -219,12 +222,12 @@ class LightClient:
         return client
 
     def keep(self, count: int) -> KeptHeaders:
-        """Return the last ``count`` headers of the best chain, and those before them that their rules look at."""
+        """Return the last ``count`` headers of the best chain for saving, plus the ancestors needed as context."""
         first = max(self.base.height, self.tip.height - count + 1)
         base = self._active[first - self.base.height]
         below = itertools.islice(base.ancestors(), context_headers(self.genesis.params))
         line = [node for node in below if isinstance(node, LightNode)][::-1]
-        # A line that begins with block 0 is whole, so work counts from there.
+        # If the saved headers start at block 0, work is counted from there.
         return KeptHeaders(
             network_id=self.genesis.network_id,
             first_time_ms=self.tip.anchor_time_ms or self.genesis.time_ms,
@@ -236,31 +239,31 @@ class LightClient:
 
     @property
     def tip(self) -> LightNode:
-        """The best header."""
+        """The newest header of the best chain."""
         return self._active[-1]
 
     @property
     def base(self) -> LightNode:
-        """Where this client started."""
+        """The header at which this light client started."""
         return self._active[0]
 
     def at(self, height: int) -> LightNode | None:
-        """Return the header of the best chain at a height; None below the start and above the tip."""
+        """Return the best chain's header at a height, or None if that is before the start or after the tip."""
         place = height - self.base.height
         return self._active[place] if 0 <= place < len(self._active) else None
 
     def accept(self, item: ProvenHeader, *, now_ms: int) -> LightNode:
-        """Check a header and its authority, keep it, and follow its chain if that has the most work.
+        """Check a header and its producer's role, store it, and switch to its branch if that has the most work.
 
         Raises:
-            Temporary: missing-parent, time-too-new, unknown-version; the header may be offered again.
-            RuleViolation: any rule of headers, bad-seal, below-checkpoint, unauthorized-producer.
-            ProofError, DecodeError: the proof of the key's role does not hold, or none was given yet.
+            Temporary: missing-parent, time-too-new or unknown-version. The header may be offered again.
+            RuleViolation: any header rule, bad-seal, below-checkpoint or unauthorized-producer.
+            ProofError, DecodeError: the proof of the producer's role is invalid or has not been sent.
         """
         header, params = item.sealed.header, self.genesis.params
         known, parent = self.nodes.get(header.hash), self.nodes.get(header.previous)
         if known is not None:
-            # Its proof may be the only one under this sub-root of roles, and what comes next rests on it.
+            # Cache its role proof anyway, because the following headers may omit theirs.
             if parent is not None and item.role is not None:
                 self._check_authority(item, parent)
             return known
@@ -299,7 +302,7 @@ class LightClient:
                 got="none",
             )
         check_producer(entry, producer, height=item.sealed.height)
-        # Kept only now: of keys that are no producers any number could be shown.
+        # Cache only after the check, or proofs about arbitrary non-producer keys could fill the memory.
         self._entries[at] = entry
 
     def _follow(self, node: LightNode) -> None:
@@ -315,10 +318,10 @@ class LightClient:
             del self._active[fork + 1 - self.base.height :]
             self._active.extend(reversed(branch))
 
-    # What the best chain is good for.
+    # Checking proofs against the best chain.
 
     def check_on_chain(self, header: Header) -> int:
-        """Return a header's confirmations; raises ProofError when it is not on the best chain."""
+        """Return a header's confirmations. Raises ProofError if it is not on the best chain."""
         node = self.at(header.height)
         if node is None or node.hash != header.hash:
             raise ProofError(
@@ -331,11 +334,11 @@ class LightClient:
         return self.tip.height - node.height + 1
 
     def check_role(self, proof: RoleProof) -> RoleEntry:
-        """Return what a header of the best chain proves of a key's role; raises ProofError, DecodeError."""
+        """Verify a role proof against the best chain and return the role's history. Raises ProofError or DecodeError."""
         self.check_on_chain(proof.anchor.header)
         return proof.check()
 
     def check_ancestor(self, proof: HeaderProof) -> None:
-        """Check that an old header, below the start as well, is on the best chain; raises ProofError."""
+        """Raise ProofError unless the proof puts an old header, even one before our start, on the best chain."""
         self.check_on_chain(proof.anchor.header)
         proof.check()

@@ -1,7 +1,8 @@
-"""Names of keys: what administrators call the organisation behind one.
+"""Human-readable names, such as "Example Lab", that administrators give to keys.
 
-Owns how a name stands in the note of a role proposal, which names are allowed, and which look alike. A name counts when
-the proposal opened the role of a key that registers images, so the administrators vouched for both at once.
+A name is written in the note of a role proposal. It counts only if that proposal granted a role that can
+register images, so the administrators approved the name and the role together. This module also decides which
+names are allowed, and which could be confused with each other.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from ..payloads import RoleProposal
 
 NAME_CHARACTERS_MAX: Final = 64
 NAMED_ROLES: Final = PERMISSIONS[Kind.IMAGE_BATCH]
-"""Roles whose proposals can carry a name."""
+"""Roles whose grant proposals can give the key a name."""
 
 _MARK, _END = "name: ", "; "
 _ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces and any of -.,&'()+/, with a letter, and no digits of a key"
@@ -28,23 +29,23 @@ _SMALL: Final = str.maketrans(
     "\u0430\u0435\u043e\u0440\u0441\u0443\u0445\u0456\u0458\u0455\u04bb\u0501\u051b\u051d\u03b1\u03bf\u03bd\u03c1\u03c5\u03ba\u03b9\u03c7\u03b3i10",
     "aeopcyxljshdqwaovpukl" + "xyllo",
 )
-"""Small letters of Cyrillic and Greek, and digits, to the Latin letter that they look like."""
+"""Maps lowercase Cyrillic and Greek letters, and digits, to the Latin letters that they resemble."""
 _CAPITALS: Final = str.maketrans(
     "\u0410\u0412\u0415\u041a\u041c\u041d\u041e\u0420\u0421\u0422\u0423\u0425\u0406\u0408\u0405\u0391\u0392\u0395\u0396\u0397\u0399\u039a\u039c\u039d\u039f\u03a1\u03a4\u03a5\u03a710",
     "ABEKMHOPCTYXIJSABEZHIKMNOPTYXIO",
 )
-"""The same for capitals."""
+"""Maps uppercase Cyrillic and Greek letters, and digits, to the Latin letters that they resemble."""
 
 
 def with_name(name: str, note: str) -> str:
-    """Return the note of a proposal that gives a key a name; raises DecodeError for one that is not allowed."""
+    """Return a role proposal's note with the key's name prepended. Raises DecodeError if the name is not allowed."""
     if not _is_allowed(name):
         raise DecodeError("name", expected=_ALLOWED, got=repr(name))
     return f"{_MARK}{name}" + (f"{_END}{note}" if note else "")
 
 
 def name_in(proposal: RoleProposal) -> str | None:
-    """Return the name that a proposal gives to its key, None when it gives none."""
+    """Return the name that a role proposal gives to its key, or None if it gives no valid name."""
     if proposal.action is not RoleAction.GRANT or proposal.role not in NAMED_ROLES:
         return None
     if not proposal.note.startswith(_MARK):
@@ -54,7 +55,7 @@ def name_in(proposal: RoleProposal) -> str | None:
 
 
 def alike(name: str, others: Iterable[str]) -> str | None:
-    """Return the first of the other names that a reader could take for this one."""
+    """Return the first of ``others`` that a reader could mistake for ``name``, or None."""
     shapes = _shapes(name)
     return next((other for other in others if shapes & _shapes(other)), None)
 
@@ -69,7 +70,7 @@ def _is_allowed(name: str) -> bool:
 
 
 def _shapes(name: str) -> frozenset[str]:
-    """Return what is left of a name in small letters and in capitals, without accents, spaces and punctuation."""
+    """Return a name's lowercase and uppercase skeletons: lookalikes unified, accents and punctuation removed."""
     plain = "".join(letter for letter in unicodedata.normalize("NFKD", name) if letter.isalnum())
     small = plain.lower().translate(_SMALL).replace("rn", "m").replace("vv", "w")
     return frozenset({small, plain.upper().translate(_CAPITALS)})

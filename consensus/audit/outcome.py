@@ -1,7 +1,7 @@
-"""What all registrations of an image come to: the result, what speaks against it, and in which words.
+"""Combines all registrations of an image into one result, with its reasons and a headline sentence.
 
-Owns how registrations count together. It is one judgement for auditors, who hold evidence, and for a node that speaks of
-its own chain.
+Auditors use this after verifying evidence, and a node uses it to describe its own chain, so both give the
+same answer.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from .content import REPLACED_FACES, claimed_as
 from .revocation import Cause, Reason, Severity
 
 KEY_DIGITS: Final = 16
-"""Hex digits of a key in a sentence."""
+"""Number of hex digits shown when a key is abbreviated in a sentence."""
 
 
 class Result(StrEnum):
@@ -24,16 +24,16 @@ class Result(StrEnum):
 
     VERIFIED = "verified"
     ALTERED = "altered"
-    """Not registered itself, but an altered copy of a registered image that stands."""
+    """The image is not registered, but is an altered copy of a registered image that has not been withdrawn."""
     WITHDRAWN = "withdrawn"
     """Registered, but the image, its batch, its model or its training data was withdrawn."""
     DISPUTED = "disputed"
-    """Registered, but by a key that administrators dispute."""
+    """The image is registered, but by a key that the administrators have revoked as compromised."""
     UNVOUCHED = "unvouched"
-    """Every layer holds, but nothing of one's own vouches for the chain: neither verified nor failed."""
+    """All checks pass, but the auditor has no trust anchor for the chain, so the image is not verified."""
     NOT_FOUND = "not-found"
     CANNOT_TELL = "cannot-tell"
-    """Not found, or an altered copy, but whoever was asked may not know all registrations."""
+    """The image was not found, but the node that was asked may not know all registrations."""
     FAILED = "failed"
 
     @property
@@ -53,16 +53,16 @@ _EXIT_CODES: Final = {
 
 
 class Claim(Protocol):
-    """A registration on a chain that counts."""
+    """One registration of an image on a trusted chain."""
 
     @property
     def reasons(self) -> tuple[Reason, ...]:
-        """What speaks against it."""
+        """Problems with this registration, such as a withdrawal or a disputed key."""
         ...
 
     @property
     def author(self) -> str:
-        """Who made it, as `author_label` puts it."""
+        """The author's name or shortened key, as returned by `author_label`."""
         ...
 
 
@@ -71,29 +71,29 @@ AnyClaim = TypeVar("AnyClaim", bound=Claim)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Registration:
-    """A registration on one's own chain, which needs no evidence."""
+    """A registration that a node read from its own chain, and so needs no evidence."""
 
     reasons: tuple[Reason, ...]
     is_reproduced: bool = False
-    """Another key than its author's attests it."""
+    """Whether a key other than the author's attests that it generated the same pixels again."""
     author: str = ""
-    """As `author_label` puts it."""
+    """The author's name or shortened key, as returned by `author_label`."""
     has_replaced_faces: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """How an image, a batch or a stage stands on one's own chain."""
+    """The status of an image, a batch or a stage, as a node determines it from its own chain."""
 
     result: Result
     severity: Severity
     headline: str
     reasons: tuple[Reason, ...]
-    """What speaks against it, the gravest first."""
+    """Problems such as a withdrawal or a disputed key, most severe first."""
 
 
 def outcome_of(registrations: Sequence[Registration]) -> Outcome:
-    """Judge an image by its registrations on one's own chain, the oldest first; there is at least one."""
+    """Return an image's status from its registrations on the node's own chain (at least one, oldest first)."""
     primary = deciding(registrations)
     result, reasons = result_of(primary.reasons), gathered(registrations, primary)
     return Outcome(
@@ -110,7 +110,7 @@ def outcome_of(registrations: Sequence[Registration]) -> Outcome:
 
 
 def result_of(reasons: Sequence[Reason]) -> Result:
-    """Return the result of one registration on a chain that counts."""
+    """Return WITHDRAWN, DISPUTED or VERIFIED for a registration on a trusted chain, given its problems."""
     grave = {reason.cause for reason in reasons if reason.severity is Severity.BAD}
     if grave - {Cause.KEY_DISPUTED}:
         return Result.WITHDRAWN
@@ -127,12 +127,12 @@ def deciding(registrations: Sequence[AnyClaim]) -> AnyClaim:
 
 
 def common_result(registrations: Sequence[Claim]) -> Result:
-    """Return the result of all registrations on a chain that counts, the oldest first."""
+    """Return the overall result for an image's registrations on a trusted chain, given oldest first."""
     return result_of(deciding(registrations).reasons)
 
 
 def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ...]:
-    """Return the reasons against `primary`, the gravest first, then what other registrations say differently."""
+    """Return the problems of `primary`, most severe first, followed by notes on registrations that disagree."""
     own = sorted(primary.reasons, key=lambda reason: -reason.severity)
     is_valid = result_of(primary.reasons) is Result.VERIFIED
     others = []
@@ -155,19 +155,19 @@ def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ..
 
 
 def objections(reasons: Sequence[Reason]) -> str:
-    """Return what a headline must say: the gravest reason, and every other registration that disagrees."""
+    """Return the problems to put in a headline: the most severe one, and every registration that disagrees."""
     others = [reason for reason in reasons[1:] if reason.cause is Cause.OTHER_REGISTRATION]
     shown = (*reasons[:1], *others)
     return "; ".join(reason.text for reason in shown if reason.cause is not Cause.UNVOUCHED)
 
 
 def author_label(key: bytes, name: str | None) -> str:
-    """Return how a sentence names an author: by the name that administrators gave the key, else by its first digits."""
+    """Return the name that administrators gave an author's key or, without one, the key's first digits."""
     return name or f"key {key.hex()[:KEY_DIGITS]}…"
 
 
 def gravest(reasons: Sequence[Reason]) -> Severity:
-    """Return how an answer with these reasons is to be taken."""
+    """Return the highest severity among these reasons, or GOOD if there are none."""
     return max((reason.severity for reason in reasons), default=Severity.GOOD)
 
 
@@ -179,7 +179,7 @@ def registered(
     is_recoded: bool = False,
     has_replaced_faces: bool = False,
 ) -> str:
-    """Return the sentence that matters about a registered image on a chain that counts."""
+    """Return the one-sentence audit headline for an image that is registered on a trusted chain."""
     against = objections(reasons)
     if result is not Result.VERIFIED:
         return f"registered as {claimed_as(has_replaced_faces=has_replaced_faces)}, but {against}"

@@ -1,20 +1,22 @@
-"""Whether the ε that a training or privacy stage states follows from the way its run was trained.
+"""Decides whether the differential privacy ε stated in a training or privacy stage can be relied on.
 
-The producer writes the marker; audits, pages and the privacy report read it. Like the ε itself, it is the author's word.
+Earlier releases trained in a way that did not establish the stated ε. Producers now add a marker to the
+stage's details, which audits, the explorer and the privacy report read. Like ε itself, the marker is only the
+author's claim.
 """
 
 from collections.abc import Mapping
 from typing import Final
 
 DRAWS: Final = "dp_draws"
-"""The detail of a stage that says how flips, shifts and labels of real images were drawn."""
+"""Key of the stage detail that says how random flips, shifts and labels were drawn for the training images."""
 
 PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
-"""As commits 7d22a30 and a9bab1c did; their stages do not have the detail at all."""
+"""The drawing method of releases 7d22a30 and a9bab1c, which breaks the ε bound. Their stages omit `DRAWS`."""
 
 NOT_COVERED: Final = "dp_not_covered"
-"""The detail of a stage that names what its guarantee does not cover."""
+"""Key of the stage detail that lists what the differential privacy guarantee does not cover."""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
@@ -26,5 +28,5 @@ NOT_ESTABLISHED: Final = (
 
 
 def epsilon_warning(details: Mapping[str, str]) -> str | None:
-    """Return why the ε in a stage's details cannot be relied on; None when it can, or when the stage states none."""
+    """Return a warning if the ε in a stage's details is unreliable, or None if it is sound or not stated."""
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None

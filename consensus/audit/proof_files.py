@@ -1,6 +1,7 @@
-"""Files of proofs that travel: what a key's role was, and a chain of headers with the authority of their seals.
+"""Two file formats for auditors: a proof of a key's role, and a chain of headers for a light client.
 
-Owns their bytes, and the walk through a role file. A file comes from anybody; nothing in it is believed.
+Both may come from anyone, so they are untrusted until checked, by :func:`verify_role_file` and by
+:mod:`.light` respectively.
 
 Source: ``docs/protocol.md``, sections "State proofs" and "Light clients".
 """
@@ -25,10 +26,10 @@ from .state_proof import MAX_ROLE_PROOF_BYTES, RoleProof
 ROLE_MAGIC: Final = b"FCROLE\x00\x00"
 HEADERS_MAGIC: Final = b"FCHEADS\x00"
 FILE_VERSION: Final = 1
-"""Version of both formats, u16 big-endian after the magic bytes."""
+"""Version of the role proof and headers file formats, a big-endian u16 after the magic bytes."""
 
 MAX_ROLE_FILE_BYTES: Final = 160 * 1024
-"""The longest genesis and the longest role proof stay below this."""
+"""Size limit of a role proof file. The longest genesis and the longest role proof together still fit."""
 
 _PREFIX_BYTES: Final = 10
 _LENGTH_BYTES: Final = 4
@@ -55,12 +56,12 @@ class RoleFile:
     proof: RoleProof
 
     def encode(self) -> bytes:
-        """Return magic, version, canonical MessagePack."""
+        """Return the file contents: magic bytes, version and canonical MessagePack."""
         return _prefix(ROLE_MAGIC) + pack([self.genesis, self.proof.encode()])
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read a role file; raises DecodeError."""
+        """Decode a role proof file without verifying it. Raises DecodeError if it is malformed."""
         if len(data) > MAX_ROLE_FILE_BYTES:
             raise DecodeError(
                 "role proof file", expected=f"at most {MAX_ROLE_FILE_BYTES} bytes", got=len(data)
@@ -75,25 +76,25 @@ class RoleFile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleVerdict:
-    """What a role file proves."""
+    """The result of verifying a role proof file: the network, and the history of the key's role."""
 
     network_name: str
     network_id: bytes
     entry: RoleEntry
     confirmations: int | None
-    """Of the anchor, on the caller's own chain of headers; None when it was not compared with one."""
+    """Confirmations of the proof's block on the caller's own header chain, or None if no headers were given."""
 
 
 def verify_role_file(
     file: RoleFile, *, network_id: bytes | None = None, headers: LightClient | None = None
 ) -> RoleVerdict:
-    """Check all of a role file.
+    """Verify a role proof file and return what it proves.
 
-    ``network_id`` is the network that the caller trusts. Without ``headers`` the anchor is a header that somebody
-    worked for and sealed, and no more.
+    ``network_id`` is the network that the caller trusts. Without ``headers``, the proof's block is only shown
+    to have a signature and proof of work, not to be on the real chain.
 
     Raises:
-        ProofError, DecodeError: what does not hold.
+        ProofError, DecodeError: a part of the proof is invalid.
     """
     genesis, anchor = Genesis.decode(file.genesis), file.proof.anchor
     if network_id is not None and genesis.network_id != network_id:
@@ -109,7 +110,7 @@ def verify_role_file(
 
 
 def _check_anchor_alone(anchor: SealedHeader, genesis: Genesis) -> None:
-    """Check what one header shows of itself: seal and work, or that it is block 0."""
+    """Check a header without its chain: it must have a valid signature and proof of work, or be block 0."""
     if anchor.height == 0:
         first, _ = genesis_block(genesis)
         if anchor.hash != first.hash:
@@ -128,7 +129,7 @@ def _check_anchor_alone(anchor: SealedHeader, genesis: Genesis) -> None:
 
 
 def encode_frames(items: Iterable[ProvenHeader]) -> bytes:
-    """Return proven headers one after the other, each behind its length as u32."""
+    """Concatenate headers with their role proofs, each prefixed with its length as a u32."""
     parts = []
     for item in items:
         data = item.encode()
@@ -137,7 +138,7 @@ def encode_frames(items: Iterable[ProvenHeader]) -> bytes:
 
 
 def decode_frames(data: bytes) -> Iterator[ProvenHeader]:
-    """Yield what :func:`encode_frames` wrote; raises DecodeError."""
+    """Yield the headers that :func:`encode_frames` encoded. Raises DecodeError if the data is malformed."""
     position = 0
     while position < len(data):
         item, position = _frame(data, position, MAX_PROVEN_HEADER_BYTES)
@@ -157,7 +158,7 @@ def _frame(data: bytes, position: int, limit: int) -> tuple[bytes, int]:
 
 
 def encode_headers_file(genesis: Genesis, items: Iterable[ProvenHeader]) -> bytes:
-    """Return a headers file: magic, version, the genesis and the headers from block 1 on, each behind its length."""
+    """Return a headers file: magic bytes, version, then the genesis and the headers from block 1, length-prefixed."""
     encoded = genesis.encode()
     return (
         _prefix(HEADERS_MAGIC) + len(encoded).to_bytes(_LENGTH_BYTES, "big") + encoded + encode_frames(items)
@@ -165,7 +166,7 @@ def encode_headers_file(genesis: Genesis, items: Iterable[ProvenHeader]) -> byte
 
 
 def decode_headers_file(data: bytes) -> tuple[Genesis, Iterator[ProvenHeader]]:
-    """Read a headers file; the headers are read as they are taken. Raises DecodeError, there too."""
+    """Return a headers file's genesis and a lazy iterator over its headers. Either step may raise DecodeError."""
     content = _strip_prefix(data, HEADERS_MAGIC, "headers file")
     encoded, position = _frame(content, 0, MAX_GENESIS_BYTES)
     return Genesis.decode(encoded), decode_frames(content[position:])

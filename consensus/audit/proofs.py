@@ -1,8 +1,9 @@
-"""Offline verification of evidence: from the file in hand to the chain, layer by layer.
+"""Verifies the evidence for a registered image offline, in a series of checks from the file to the chain.
 
-Owns the order of the layers and what each of them means. It trusts nothing in the evidence: every
-part is recomputed or checked against a hash or a signature. What it cannot judge, it does not claim:
-it sees the work of a few headers only, never that of the whole chain (``docs/trust.md``).
+The code and the JSON output call each check a *layer*. Nothing in the evidence is trusted: every part is
+recomputed or checked against a hash or a signature. The evidence contains only a few headers, so passing all
+checks does not show that this is the real chain. :mod:`.judgement` decides that, with the auditor's trust
+anchors.
 
 Source: ``docs/trust.md``, section "The checks".
 """
@@ -55,33 +56,33 @@ from .state_proof import (
 )
 
 RETRACTIONS_TOLD: Final = 4
-"""Of one target, one of each author. Nobody but the target's author and administrators can withdraw anything."""
+"""Most withdrawals of one target that a proof must include, each by a different author or administrator."""
 
 
 class Status(StrEnum):
-    """What became of a layer."""
+    """The outcome of one check of the evidence."""
 
     PASSED = "passed"
     DIFFERS = "differs"
-    """Another file than the registered one: no failure as long as the pixels are the same."""
+    """The file differs from the registered one. This is not a failure as long as the pixels are the same."""
     FAILED = "failed"
     SKIPPED = "skipped"
-    """Nothing to check it with, or a layer before it failed."""
+    """The check was not run, because its input was not given or an earlier check failed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layer:
-    """One row of a verdict."""
+    """The name and outcome of one check of the evidence."""
 
     name: str
     status: Status
     detail: str
-    """What was found; of a failure, expected and got."""
+    """A description of what was verified or, after a failure, of the expected and the actual value."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """What is audited: hashes of the image in hand. None where there is nothing to compare."""
+    """The hashes of the image being audited. A hash that is None is not compared with the evidence."""
 
     pixel_hash: bytes | None = None
     file_hash: bytes | None = None
@@ -89,23 +90,23 @@ class Subject:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """All layers in order; the first failure names what is wrong."""
+    """The outcomes of all checks of one proof, in the order in which they ran."""
 
     layers: tuple[Layer, ...]
 
     @property
     def failure(self) -> Layer | None:
-        """Return the first layer that failed."""
+        """The check that failed, or None if none did."""
         return next((layer for layer in self.layers if layer.status is Status.FAILED), None)
 
     @property
     def is_verified(self) -> bool:
-        """Tell whether nothing failed."""
+        """Whether no check failed. This does not imply that a trust anchor covers the chain."""
         return self.failure is None
 
     @property
     def is_recoded(self) -> bool:
-        """Tell whether the pixels are the registered ones in another file."""
+        """Whether the image has the registered pixels but a different file, as after lossless re-encoding."""
         return self.is_verified and any(layer.status is Status.DIFFERS for layer in self.layers)
 
 
@@ -117,23 +118,23 @@ def verify_evidence(
     headers: LightClient | None = None,
     seen: SeenLink | None = None,
 ) -> Verdict:
-    """Walk all layers in order, up to the first that fails.
+    """Run all checks on the evidence in order, stopping at the first failure.
 
-    ``network_id`` is the network that the caller trusts; without one, the evidence's own is taken and the last
-    layer says so. With ``headers``, a chain whose seals were proven authorised, the tip must be on it. Never raises
-    for what is in the evidence.
+    ``network_id`` is the network that the caller trusts. Without it, the network named in the evidence is
+    used, and the chain check says so. If ``headers`` is given, the evidence's newest block must be on that
+    light client's best chain. Bad evidence gives a failed check, not an exception.
     """
     return walk_layers(_Walk(evidence, network_id, subject or Subject(), headers, seen), _LAYERS)
 
 
 Row = tuple[Status, str]
-"""Status and detail of a layer."""
+"""The return value of one check: its status and a description."""
 
 _Subject = TypeVar("_Subject")
 
 
 def walk_layers(walk: _Subject, checks: Sequence[tuple[str, Callable[[_Subject], Row]]]) -> Verdict:
-    """Make the named checks in order, up to the first that fails, by what it returns or by a ConsensusError."""
+    """Run the named checks in order. After one returns FAILED or raises ConsensusError, skip the rest."""
     layers = []
     failed = False
     for name, check in checks:
@@ -150,7 +151,7 @@ def walk_layers(walk: _Subject, checks: Sequence[tuple[str, Callable[[_Subject],
 
 
 class _Walk:
-    """The checks of one evidence. Each returns its row or raises ConsensusError."""
+    """The checks of one image's evidence. Each returns a status and a detail, or raises ConsensusError."""
 
     def __init__(
         self,
@@ -169,12 +170,12 @@ class _Walk:
 
     @cached_property
     def genesis(self) -> Genesis:
-        """The genesis, its signatures checked."""
+        """The decoded genesis, with its signatures verified."""
         return read_known_genesis(self.evidence.genesis)
 
     @property
     def batch(self) -> BatchHeader:
-        """The batch header of the statement."""
+        """The batch fields from the signed header of the statement that registered the image."""
         batch = self.evidence.batch.statement.header.batch
         if batch is None:
             raise ProofError("batch", expected="an image-batch statement", got="another kind")
@@ -191,7 +192,7 @@ class _Walk:
             return Status.PASSED, f"SHA-256 {known.hex()}"
         if self.subject.pixel_hash is None:
             raise ProofError("file", expected=known.hex(), got=given.hex())
-        # The pixels decide: the same ones in another file are a re-coded copy.
+        # The pixel check decides: the same pixels in another file are a re-encoded copy.
         return Status.DIFFERS, f"another file: registered {known.hex()}, got {given.hex()}"
 
     def check_pixels(self) -> Row:
@@ -228,7 +229,7 @@ class _Walk:
         return Status.PASSED, f"signed by {statement.author.hex()}"
 
     def check_authority(self) -> Row:
-        """The author's roles at the block's height, read from the anchor's state."""
+        """Check that the batch's author had a role that may register images, and that the state lists the batch."""
         header = self.evidence.batch.statement.header
         roles = sorted(PERMISSIONS[header.kind])
         entries = self.evidence.author_roles
@@ -256,7 +257,7 @@ class _Walk:
         return Status.PASSED, f"statement {self.evidence.batch.index} of {self.evidence.batch.count}"
 
     def check_header(self) -> Row:
-        """Times, seals, the sealing keys' role, and the ancestors whose times bound the block's own."""
+        """Check the blocks' timestamps, signatures and producer roles, and the ancestors of the batch's block."""
         height, network_id = self.block.height, self.genesis.network_id
         for header in self._headers():
             check_after_genesis(header, self.genesis)
@@ -275,7 +276,7 @@ class _Walk:
         return Status.PASSED, f"block {height} {self.block.hash.hex()}, mined by {sealer}"
 
     def check_work(self) -> Row:
-        """Each header that is here was paid for; the target itself needs the whole chain to judge."""
+        """Check that each header meets its own target. Checking the exact target would need the whole chain."""
         params = self.genesis.params
         headers = {header.hash: header for header in self._headers() if header.height > 0}
         for header in headers.values():
@@ -289,7 +290,7 @@ class _Walk:
         return (*self.evidence.ancestors, *(proof.sealed.header for proof in sealed))
 
     def check_chain(self) -> Row:
-        """The network, and every block's place among the anchor's ancestors."""
+        """Check the network id, the checkpoints, and that each block is an ancestor of the evidence's newest block."""
         genesis, anchor = self.genesis, self.evidence.anchor
         if self.trusted is not None and genesis.network_id != self.trusted:
             raise ProofError("network", expected=self.trusted.hex(), got=genesis.network_id.hex())
@@ -332,7 +333,7 @@ class _Walk:
         return height, block_hash
 
     def check_provenance(self) -> Row:
-        """The stages that the batch names, and whatever else is told about it, are on the same chain."""
+        """Check that the batch's stages and all other related statements are signed and on the same chain."""
         network_id = self.genesis.network_id
         for proof in self.evidence.statements:
             if proof.block >= len(self.evidence.blocks):
@@ -352,7 +353,7 @@ class _Walk:
         return Status.PASSED, f"{len(known)} statements about it"
 
     def _check_counts(self) -> None:
-        """Since protocol version 2 nobody can leave out that the image was withdrawn."""
+        """Compare the withdrawals shown with the chain's count, so that none can be hidden (since version 2)."""
         counts, version = self.evidence.counts, self.evidence.anchor.header.version
         is_counted = has_second_rules(version)
         if is_counted != (counts is not None):
@@ -384,7 +385,7 @@ class _Walk:
         check_count(roots, attested_key(batch, index, self.record().pixel_hash), counts.attested)
 
     def _check_later(self) -> None:
-        """What was withdrawn after the tip stands on signatures alone: by who said it, or by an administrator."""
+        """Check withdrawals newer than the proof's last block: the author or an administrator must have signed them."""
         batch, links = self.evidence.batch.statement, self.evidence.links
         authors = {proof.statement.id: proof.statement.author for proof in self.evidence.statements}
         authors[batch.id] = batch.author
@@ -409,7 +410,7 @@ class _Walk:
                 )
 
     def _entry(self, bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-        """Return what the anchor's state holds under a key."""
+        """Verify a state proof against the evidence's newest block, and return the value under ``key``."""
         return check_entry(self.evidence.sub_roots, bucket, key, proof)
 
     def _role(self, role: Role, key: bytes, proof: EntryProof) -> RoleEntry:
@@ -431,10 +432,10 @@ _LAYERS: Final[tuple[tuple[str, Callable[[_Walk], Row]], ...]] = (
 )
 
 LAYERS: Final = tuple(name for name, _ in _LAYERS)
-"""Names of the layers in the order in which they are walked."""
+"""Names of the checks of the evidence, in the order in which they run."""
 
 
 @lru_cache(maxsize=8)
 def _first_hash(genesis: bytes) -> bytes:
-    """Return the hash of block 0, which follows from the genesis."""
+    """Return the hash of block 0, computed from the encoded genesis."""
     return genesis_block(read_known_genesis(genesis))[0].hash

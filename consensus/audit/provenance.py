@@ -1,7 +1,7 @@
-"""What evidence tells about an image, for people: who, when, from what, and what happened since.
+"""Extracts an image's provenance from its evidence: who registered it, when, from what, and what happened since.
 
-Owns the reading of :class:`Evidence` that :func:`.proofs.verify_evidence` has accepted; it checks nothing
-itself, so call it for verified evidence only. Every word of a story is covered by a layer of the verdict.
+This module verifies nothing. Call it only for :class:`Evidence` that :func:`.proofs.verify_evidence` has
+accepted, whose checks cover the facts reported here.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from .evidence_parts import read_checkpoint
 from .names import name_in
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
-"""Stages about a model: they name it, nothing names them."""
+"""Stage types that measure a model. They refer to the model's stage, but no batch refers to them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,50 +40,50 @@ class StageFact:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Story:
-    """Everything that verified evidence says about one record."""
+    """The provenance of one registered image: everything that its verified evidence shows."""
 
     network_name: str
     network_id: bytes
     record: Record
     record_index: int
     batch: bytes
-    """Statement id of the batch (part)."""
+    """Statement id of the batch, or of its part if the batch was split."""
     header: BatchHeader
     author: bytes
     height: int
     block_hash: bytes
     sealed_by: bytes
     not_before_ms: int
-    """Median time past of the block: the chain was there already."""
+    """Earliest possible time of the registration's block: its median time past."""
     not_after_ms: int
-    """The block's time and the network's future limit: no node took it from later than this."""
+    """Upper bound for the time of the registration's block: its timestamp plus the network's future limit."""
     claimed_time_ms: int
     tip_height: int
     tip_hash: bytes
     confirmations: int
     checkpoint_height: int | None
-    """Highest block that administrators vouched for; it covers the image when it is at least `height`."""
+    """Height of the highest checkpoint, or None. The registration is final if this is at least `height`."""
     stages: tuple[StageFact, ...]
     retracted_height: int
-    """Height at which the whole batch was withdrawn, one above the tip when it was later; 0 when it stands."""
+    """Height at which the whole batch was withdrawn, or 0 if it was not. `tip_height` + 1 means some later block."""
     record_retractions: tuple[tuple[bytes, str], ...]
     """(author, reason) of withdrawals of this record."""
     disputed_since: int | None
-    """Height from which the author's key is disputed, when the image is not older."""
+    """Height from which the author's key is disputed, or None unless this registration is affected."""
     attestations: tuple[bytes, ...]
-    """Authors other than the batch's who say that they rendered this image again, each once."""
+    """Distinct keys, other than the author's, that attest that they generated the same pixels again."""
     attested_by_own_author: bool
-    """The batch's author says so too, which is no more than the claim itself."""
+    """Whether the author attested its own image, which adds nothing to the registration itself."""
     attested_keys: int | None = None
-    """How many keys attest it by the chain's count, its author's included; None under protocol version 1."""
+    """The chain's count of keys that attest the image, including its author. None under protocol version 1."""
     batch_retractions: tuple[tuple[bytes, str], ...] = ()
     """(author, reason) of withdrawals of the whole batch."""
     author_name: str | None = None
-    """What administrators call the author."""
+    """The name that the administrators gave the author's key, if any."""
     block_time_ms: int = 0
-    """The time in the block's header, which is the day that a sentence names."""
+    """Timestamp of the registration's block, which messages show as the date of registration."""
     erasure_requests: tuple[bytes, ...] = ()
-    """Who asked nodes to erase this record's file; `erased_by` says whether that counts."""
+    """Keys that asked nodes to erase this image's file. `erased_by` decides whether a request counts."""
 
     def stage(self, reference: bytes) -> StageFact | None:
         """Return a stage by statement id."""
@@ -101,18 +101,18 @@ class Story:
 
     @property
     def claimed_as(self) -> str:
-        """The author's claim, as the words that follow `is` or `was registered as`."""
+        """The phrase that completes "the image was registered as ...", such as "AI-generated"."""
         return claimed_as(has_replaced_faces=self.has_replaced_faces)
 
     @property
     def publication(self) -> Publication:
-        """How much of its images the batch made public."""
+        """Whether the batch was registered as published, unpublished or private."""
         details = () if self.model is None else self.model.stage.details
         return Publication.of(public=self.header.public, model_details=details)
 
     @property
     def filter(self) -> StageFact | None:
-        """The filter stage that the batch names; None means ``filter: none``."""
+        """The release filter stage that the batch names, or None if it names none."""
         return None if self.header.filter == ABSENT else self.stage(self.header.filter)
 
     @property
@@ -126,7 +126,7 @@ class Story:
 
 
 def tell_story(evidence: Evidence) -> Story:
-    """Read verified evidence; raises DecodeError when it was not verified and is malformed."""
+    """Extract the provenance from verified evidence. Unverified evidence may raise DecodeError or ValueError."""
     genesis = read_known_genesis(evidence.genesis)
     statement, block = evidence.batch.statement, evidence.blocks[0].sealed
     header = statement.header
@@ -181,10 +181,11 @@ def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
 
 
 def erased_by(story: Story, claims: Iterable[Story | None]) -> bytes | None:
-    """Return at whose request a story's file was erased; None if no request that counts is shown.
+    """Return the key at whose request an image's file was erased, or None if no valid request is shown.
 
-    `claims` are the stories of all registrations of the image, the oldest first: only those of the key that registered
-    the file first count. That a signer other than this key is an administrator is the node's word.
+    `claims` has the provenance of every registration of the image, oldest first. Only requests about
+    registrations by the key that first registered the file count. If another key signed the request, the node
+    is trusted that it is an administrator's.
     """
     same = [item for item in claims if item and item.record.file_hash == story.record.file_hash] or [story]
     return next(
@@ -193,12 +194,12 @@ def erased_by(story: Story, claims: Iterable[Story | None]) -> bytes | None:
 
 
 def _quorum_after(evidence: Evidence, genesis: Genesis) -> int:
-    """Return how many administrators decide after the last block that they vouched for."""
+    """Return the administrators' quorum as of the evidence's last checkpoint, or that of the genesis."""
     return evidence.links[-1].board_after.needed(genesis) if evidence.links else genesis.params.quorum
 
 
 def _author_name(evidence: Evidence, quorum: int) -> str | None:
-    """Return the name in the newest proposal that opened a role of the author by the word of enough administrators."""
+    """Return the author's name from the newest proposal that granted it a role with ``quorum`` approvals."""
     entries = (RoleEntry.decode(proof.value) for proof in evidence.author_roles if proof.value is not None)
     opened = {start for entry in entries for start, _ in entry.intervals}
     said = [(evidence.blocks[proof.block].sealed.height, proof.statement) for proof in evidence.statements]
@@ -241,9 +242,9 @@ def _others(evidence: Evidence) -> Iterator[Statement]:
 def stage_facts(
     statements: Sequence[Statement], named: Iterable[bytes], model: bytes
 ) -> tuple[StageFact, ...]:
-    """Return the named stages, what they were made from, and measurements of the model, each once.
+    """Return the named stages, their transitive inputs, and the stages that measure the model, each once.
 
-    Whoever hands out statements may put any stage of the chain among them: those of other models are passed over.
+    A node could include any stage of the chain in ``statements``, so unrelated stages are ignored.
     """
     told: dict[bytes, tuple[bytes, Stage]] = {}
     for statement in statements:
@@ -267,7 +268,7 @@ def stage_facts(
 def retractions_of(
     statements: Iterable[Statement], target: bytes, record: int | None = None
 ) -> tuple[tuple[bytes, str], ...]:
-    """Return who withdrew a statement, or one record of it, and why, each once."""
+    """Return the distinct (author, reason) pairs of withdrawals of a statement, or of one of its records."""
     found = (
         (statement.author, payload.reason)
         for statement in statements
@@ -292,6 +293,6 @@ def _disputed_since(evidence: Evidence) -> int | None:
 
 
 def disputed_since(roles: Iterable[RoleEntry], height: int) -> int | None:
-    """Return from which height on an author is disputed in roles that let it register, None when `height` is older."""
+    """Return the height from which an author's key is disputed, or None if it was not disputed at ``height``."""
     earliest = min((role.suspect_since for role in roles if role.suspect_since is not None), default=None)
     return earliest if earliest is not None and earliest <= height else None

@@ -1,7 +1,7 @@
-"""How a registration stands today: what was withdrawn, whose key is disputed, and in which words that is facts.
+"""The revocation status of a registration: what was withdrawn, and whether its author's key is disputed.
 
-Owns the reasons and how much each of them weighs. It reads a :class:`.story.Story`, so it speaks of verified evidence, or
-what a node has on its own chain.
+Each problem becomes a :class:`Reason` with a severity and a sentence for the user. The facts come either from
+verified evidence (:class:`.provenance.Story`) or from a node's own chain.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Severity(IntEnum):
-    """How an answer is to be taken; the higher one counts."""
+    """How serious a finding of an audit is. A result has the highest severity of its reasons."""
 
     GOOD = 0
     CAUTION = 1
@@ -26,25 +26,25 @@ class Severity(IntEnum):
 
     @property
     def label(self) -> str:
-        """The name in answers and on pages, e.g. ``caution``."""
+        """The severity's name in JSON and in the explorer, e.g. ``caution``."""
         return self.name.lower()
 
 
 class Cause(StrEnum):
-    """What a reason is about."""
+    """The machine-readable code of a problem that an audit reports."""
 
     IMAGE_WITHDRAWN = "image-withdrawn"
     BATCH_WITHDRAWN = "batch-withdrawn"
     MODEL_WITHDRAWN = "model-withdrawn"
     DATA_WITHDRAWN = "data-withdrawn"
     STAGE_WITHDRAWN = "stage-withdrawn"
-    """Any other step of the pipeline, or a measurement."""
+    """A stage other than the model or the training data was withdrawn, such as a filter or an evaluation."""
     KEY_DISPUTED = "key-disputed"
     UNVOUCHED = "unvouched"
-    """Nothing of one's own vouches for the chain."""
+    """The auditor has no trust anchor for the chain."""
     LAYER_FAILED = "layer-failed"
     SEARCH_INCOMPLETE = "search-incomplete"
-    """Whoever was asked may not know all registrations."""
+    """The node that was asked may not know all registrations."""
     OTHER_WATERMARK = "other-watermark"
     """The image carries the watermark of a registered image that it does not match."""
     OTHER_REGISTRATION = "other-registration"
@@ -53,18 +53,18 @@ class Cause(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reason:
-    """Why an answer is what it is."""
+    """A problem that an audit found, such as a withdrawal, with its severity and an explanation."""
 
     cause: Cause
     severity: Severity
     text: str
-    """One line for a person."""
+    """A one-line explanation for the user."""
     remedy: str = ""
-    """What to do about it, when something can be done."""
+    """What the user can do about the problem. Empty if nothing can be done."""
 
 
 PICTURE_WITHDRAWN: Final = frozenset({Cause.IMAGE_WITHDRAWN, Cause.BATCH_WITHDRAWN})
-"""Causes that are about the image itself, not about what it was made with."""
+"""Causes that mean the image itself was withdrawn, as opposed to its model or training data."""
 
 _STAGES: Final = {
     StageType.TRAINING: (Cause.MODEL_WITHDRAWN, "its model"),
@@ -73,11 +73,11 @@ _STAGES: Final = {
 
 
 class RevocationSource(Protocol):
-    """What has been stated against a registration; a `Story` has it all."""
+    """The withdrawals and disputes that concern a registration. `Story` implements this interface."""
 
     @property
     def author(self) -> bytes:
-        """Who signed it."""
+        """Public key of the registration's author."""
         ...
 
     @property
@@ -92,23 +92,23 @@ class RevocationSource(Protocol):
 
     @property
     def retracted_height(self) -> int:
-        """Height at which the whole batch was withdrawn, 0 when it stands."""
+        """Height at which the whole batch was withdrawn, or 0 if it was not."""
         ...
 
     @property
     def stages(self) -> tuple[StageFact, ...]:
-        """The stages behind it."""
+        """The stages from which the registered images were made, with their withdrawals."""
         ...
 
     @property
     def disputed_since(self) -> int | None:
-        """Height from which the author's key is disputed, when the registration is not older."""
+        """Height from which the author's key is disputed, or None unless this registration is affected."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RevocationFacts:
-    """The same, as a node reads it from its own chain."""
+    """The withdrawals and disputes that concern a registration, as a node reads them from its own chain."""
 
     author: bytes
     record_retractions: tuple[tuple[bytes, str], ...] = ()
@@ -119,7 +119,7 @@ class RevocationFacts:
 
 
 def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
-    """Return what speaks against a registration, the picture's own reasons first."""
+    """Return the problems with a registration: withdrawals of the image, its batch and stages, then key disputes."""
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
     )
@@ -128,7 +128,7 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
-    """Return what speaks against a batch (None) or a stage itself, its own withdrawal first."""
+    """Return the problems with a stage, or with a batch if ``stage_type`` is None. Its own withdrawal is first."""
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:
         cause = _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, ""))[0]

@@ -1,7 +1,7 @@
-"""Where an image was looked for without success, and whether that settles anything.
+"""Describes the node on which an image was not found, and decides whether that answer is conclusive.
 
-Owns what the answers *not found* and *altered* stand on: whom one asked, on which network, and how much of its chain
-that node has. It reads no clock; the node's own time is handed in.
+The results *not found* and *altered* depend on the node knowing every registration. A node that is syncing,
+isolated, pruned or on another network may not, and the audit then says that it cannot tell.
 """
 
 from __future__ import annotations
@@ -14,49 +14,49 @@ from typing import Final
 from .revocation import Cause, Reason, Severity
 
 STALE_MS: Final = 3_600_000
-"""Age of the tip from which a node may have missed blocks. Idle networks make empty ones all the time."""
+"""A node whose tip is older than this may have missed blocks, since even an idle network mines empty ones."""
 
 NAMED_DIGITS: Final = 16
-"""Hex digits of a network's id in a sentence."""
+"""Number of hex digits shown when a network id is abbreviated in a sentence."""
 
 OTHER_NODE: Final = "ask another node"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    """What a node that was asked says of itself."""
+    """The status that a node reported when it was asked for an image and did not find it."""
 
     asked: str
-    """Who that is, e.g. its address."""
+    """A description of the node that was asked, such as its address."""
     network_name: str
     network_id: bytes
     height: int
-    """Of its tip."""
+    """Height of the node's tip."""
     time_ms: int
-    """Of its tip."""
+    """Timestamp of the node's tip."""
     now_ms: int
-    """By its clock."""
+    """The current time according to the node's clock."""
     peers: int
     is_sole_producer: bool = False
-    """It holds the only producer's key, so it misses no block for want of peers."""
+    """Whether the node has the only producer's key, so that it cannot miss blocks even without peers."""
     syncing: bool = False
     pruned_below: int = 0
-    """Height below which it dropped the records, 0 or 1 when it did not."""
+    """Height below which the node has pruned image records. 0 or 1 if it has pruned none."""
     clock_trouble: str = ""
-    """What is wrong with its clock."""
+    """A description of what is wrong with the node's clock. Empty if nothing is."""
     unproven: str = ""
-    """Why it cannot prove a registration that it names."""
+    """Why the node could not prove a registration that it reported. Empty if that did not happen."""
 
     @property
     def where(self) -> str:
-        """Return network, height, time and who was asked."""
+        """A phrase that names the network, the newest block and the node that was searched."""
         return (
             f"network {self.network_name} ({self.network_id.hex()[:NAMED_DIGITS]}…), up to block "
             f"{self.height} of {moment(self.time_ms)}, according to {self.asked}"
         )
 
     def facts(self) -> dict[str, object]:
-        """Return the same for answers in JSON."""
+        """Return the network, the newest block and the node that was searched, for JSON output."""
         return {
             "network": {"name": self.network_name, "id": self.network_id.hex()},
             "height": self.height,
@@ -65,7 +65,7 @@ class Search:
         }
 
     def gaps(self, network_id: bytes | None) -> tuple[Reason, ...]:
-        """Return why the node may not know a registration on the network that counts; none when it should know all."""
+        """Return the reasons why the node may lack a registration of the trusted network. Empty if there are none."""
         return tuple(
             Reason(cause=Cause.SEARCH_INCOMPLETE, severity=Severity.CAUTION, text=text, remedy=remedy)
             for text, remedy in self._gaps(network_id)
@@ -90,7 +90,7 @@ class Search:
 
 
 def moment(time_ms: int) -> str:
-    """Return a time for people; one that no calendar has as milliseconds."""
+    """Format a Unix time as ISO 8601 in UTC, or as milliseconds if it is out of the calendar's range."""
     try:
         return datetime.fromtimestamp(time_ms / 1_000, tz=UTC).isoformat(timespec="seconds")
     except (OverflowError, ValueError, OSError):

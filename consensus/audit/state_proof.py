@@ -1,8 +1,7 @@
-"""Proofs under a state root: what the state holds under a key, and which headers came before it.
+"""Merkle proofs against a block's state root: the value under a state key, or the hash of an ancestor.
 
-Owns the checks that lead from a header's state root down to one entry of a mapped part, or to the place of an
-ancestor in the history, and the values and bytes of the proofs that stand alone. They prove what the header's
-maker committed to. Whether that header counts is another question, and :mod:`.light` is the answer to it.
+A valid proof shows only what the block's producer committed to. Whether that block is on the real chain must
+be established separately, for example by the light client in :mod:`.light`.
 
 Source: ``docs/protocol.md``, section "State proofs".
 """
@@ -34,29 +33,29 @@ from ..state import (
 )
 
 MAX_PATH_HASHES: Final = 64
-"""Siblings of an RFC 6962 path: enough for 2**64 leaves."""
+"""Most hashes in an RFC 6962 inclusion proof, enough for 2**64 leaves."""
 
 SUB_ROOTS_BYTES: Final = HASH_BYTES * len(SUB_ROOTS)
 
 MAX_ROLE_PROOF_BYTES: Final = 81_920
-"""A header, the sub-roots, the longest entry and the longest sparse proof stay below this."""
+"""Size limit of a role proof. The longest role entry and the longest sparse proof still fit."""
 
 MAX_HEADER_PROOF_BYTES: Final = 4_096
 
 _SUB_ROOT_OF: Final = {bucket: SUB_ROOTS.index(bucket.value) for bucket in TREES}
 _HISTORY: Final = SUB_ROOTS.index("history")
 ROLES_ROOT: Final = _SUB_ROOT_OF[Bucket.ROLES]
-"""Place of the roles among the sub-roots."""
+"""Index of the roles tree among the sub-roots of the state root."""
 INDEX_ROOT: Final = SUB_ROOTS.index("index")
-"""Place of the record index among the sub-roots."""
+"""Index of the record index among the sub-roots of the state root."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EntryProof:
-    """What a state holds under one key of a mapped part, or that it holds nothing there."""
+    """A proof of the value under one key of the chain state, or that the key is absent."""
 
     value: bytes | None
-    """The entry's bytes; None proves absence."""
+    """The stored value, or None in a proof of absence."""
     proof: SparseProof
 
     def values(self) -> list[object]:
@@ -65,7 +64,7 @@ class EntryProof:
 
     @classmethod
     def of(cls, value: Value) -> EntryProof:
-        """Read the array of fields; raises DecodeError."""
+        """Build the proof from its decoded MessagePack array. Raises DecodeError if it is malformed."""
         entry, proof = as_array(value, "entry proof", 2)
         return cls(
             value=None if entry is None else as_bytes(entry, "entry", max_size=MAX_ENTRY_BYTES),
@@ -74,19 +73,19 @@ class EntryProof:
 
 
 def prove_role_entry(reader: StateReader, role: Role, key: bytes) -> EntryProof:
-    """Prove what a state knows of (role, key)."""
+    """Return a proof of a key's role entry in the state, or of its absence."""
     at = role_key(role, key)
     return EntryProof(value=reader.get(Bucket.ROLES, at), proof=prove_entry(reader, Bucket.ROLES, at))
 
 
 def check_sub_roots(root: bytes, roots: tuple[bytes, ...], what: str = "the anchor") -> None:
-    """Check that these are the parts of the state root of ``what``; raises ProofError."""
+    """Raise ProofError unless ``roots`` hash to the state root ``root``. ``what`` names the block in the error."""
     if state_root(roots) != root:
         raise ProofError(f"state root of {what}", expected=root.hex(), got="another")
 
 
 def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-    """Return what a state with these sub-roots holds under a key, None for nothing; raises ProofError."""
+    """Verify a state proof against the sub-roots, and return the value or None if absent. Raises ProofError."""
     root = roots[_SUB_ROOT_OF[bucket]]
     if proof.value is None:
         sparse.check_absence(root, tree_key(key), proof.proof)
@@ -96,12 +95,12 @@ def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: Ent
 
 
 def check_count(roots: tuple[bytes, ...], key: bytes, proof: EntryProof) -> int:
-    """Return how many keys a state with these sub-roots counts under a key of the stages; raises ProofError."""
+    """Verify a proof of a withdrawal or attestation counter, and return its value. Raises ProofError."""
     return int.from_bytes(check_entry(roots, Bucket.STAGES, key, proof) or b"", "big")
 
 
 def check_role_entry(roots: tuple[bytes, ...], role: Role, key: bytes, proof: EntryProof) -> RoleEntry:
-    """Return what a state with these sub-roots knows of (role, key); raises ProofError, DecodeError."""
+    """Verify a proof of a key's role, and return the role's history. Raises ProofError or DecodeError."""
     value = check_entry(roots, Bucket.ROLES, role_key(role, key), proof)
     return RoleEntry(intervals=()) if value is None else RoleEntry.decode(value)
 
@@ -109,10 +108,10 @@ def check_role_entry(roots: tuple[bytes, ...], role: Role, key: bytes, proof: En
 def check_ancestor(
     roots: tuple[bytes, ...], *, below: int, height: int, block_hash: bytes, path: tuple[bytes, ...]
 ) -> None:
-    """Check that a block is the ancestor, at its height, of block number ``below`` with these sub-roots.
+    """Check that ``block_hash`` is the ancestor at ``height`` of block number ``below``, whose sub-roots are given.
 
     Raises:
-        ProofError: another block stands there, or the height is not under ``below``.
+        ProofError: another block is at that height, or the height is not less than ``below``.
     """
     merkle.check_inclusion(
         leaf=merkle.leaf_hash(block_hash), index=height, size=below, proof=path, root=roots[_HISTORY]
@@ -120,18 +119,18 @@ def check_ancestor(
 
 
 def read_path(value: Value, name: str) -> tuple[bytes, ...]:
-    """Read concatenated hashes of a path; raises DecodeError."""
+    """Split a decoded byte string into the hashes of a Merkle path. Raises DecodeError if it is malformed."""
     return split_fixed(as_bytes(value, name), name, size=HASH_BYTES, max_items=MAX_PATH_HASHES)
 
 
 def read_sub_roots(value: Value) -> tuple[bytes, ...]:
-    """Read the six sub-roots; raises DecodeError."""
+    """Split a decoded byte string into the six sub-roots of a state root. Raises DecodeError if it is malformed."""
     packed = as_bytes(value, "sub-roots", size=SUB_ROOTS_BYTES)
     return split_fixed(packed, "sub-roots", size=HASH_BYTES, max_items=len(SUB_ROOTS))
 
 
 def read_role(value: Value) -> Role:
-    """Read a role number; raises DecodeError."""
+    """Convert a decoded number to a role. Raises DecodeError if it is unknown."""
     number = as_uint(value, "role", U8)
     if number not in Role.__members__.values():
         raise DecodeError("role", expected=f"1 to {max(Role)}", got=str(number))
@@ -144,10 +143,10 @@ def _read_sealed(value: Value) -> SealedHeader:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProof:
-    """That a key had a role, or had not, at any height up to one above a header's."""
+    """A proof of whether a key had a role, at any height up to the one after the `anchor` block."""
 
     anchor: SealedHeader
-    """The header whose state is asked."""
+    """Header of the block whose state root the proof refers to."""
     sub_roots: tuple[bytes, ...]
     role: Role
     key: bytes
@@ -155,7 +154,7 @@ class RoleProof:
 
     @classmethod
     def make(cls, reader: StateReader, anchor: SealedHeader, role: Role, key: bytes) -> Self:
-        """Prove from the state after ``anchor``."""
+        """Build the proof from ``reader``, which must be the state after block ``anchor``."""
         return cls(
             anchor=anchor,
             sub_roots=sub_roots(reader),
@@ -165,16 +164,16 @@ class RoleProof:
         )
 
     def check(self) -> RoleEntry:
-        """Return what the anchor's state knows of the key in this role; raises ProofError, DecodeError."""
+        """Verify the proof and return the history of the key's role. Raises ProofError or DecodeError."""
         check_sub_roots(self.anchor.header.state_root, self.sub_roots)
         return check_role_entry(self.sub_roots, self.role, self.key, self.entry)
 
     def held_at(self, height: int) -> bool:
-        """Tell whether the key had the role for block ``height``.
+        """Verify the proof and return whether the key had the role at block ``height``.
 
         Raises:
-            ProofError, DecodeError: as :meth:`check`, or the height is more than one above the anchor's, which
-                nobody can know yet.
+            ProofError, DecodeError: the proof is invalid, or the height is more than one above the anchor
+                block.
         """
         known = self.anchor.height + 1
         if not 0 <= height <= known:
@@ -188,7 +187,7 @@ class RoleProof:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode a role proof without verifying it. Raises DecodeError if it is malformed."""
         fields = as_array(unpack(data, max_bytes=MAX_ROLE_PROOF_BYTES), "role proof", 5)
         return cls(
             anchor=_read_sealed(fields[0]),
@@ -201,23 +200,23 @@ class RoleProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeaderProof:
-    """That a header is an ancestor of another one: log n hashes under the newer header's history."""
+    """A proof, of O(log n) hashes, that one header is an ancestor of another."""
 
     anchor: SealedHeader
-    """The newer header."""
+    """The newer header, whose history tree includes the older one."""
     sub_roots: tuple[bytes, ...]
     header: Header
-    """The older one."""
+    """The older header, which is proven to be an ancestor of `anchor`."""
     path: tuple[bytes, ...]
 
     @classmethod
     def make(cls, reader: StateReader, anchor: SealedHeader, header: Header) -> Self:
-        """Prove from the state after ``anchor``, which ``header`` is below; DecodeError when it is not."""
+        """Build the proof from the state after ``anchor``. Raises DecodeError if ``header`` is not lower."""
         path = prove_history(reader, header.height)
         return cls(anchor=anchor, sub_roots=sub_roots(reader), header=header, path=path)
 
     def check(self) -> None:
-        """Check that the anchor's state names the older header at its height; raises ProofError."""
+        """Raise ProofError unless `header` is in the history tree of the `anchor` block, at its own height."""
         check_sub_roots(self.anchor.header.state_root, self.sub_roots)
         check_ancestor(
             self.sub_roots,
@@ -234,7 +233,7 @@ class HeaderProof:
 
     @classmethod
     def decode(cls, data: bytes) -> Self:
-        """Read what `encode` wrote; raises DecodeError."""
+        """Decode an ancestor proof without verifying it. Raises DecodeError if it is malformed."""
         fields = as_array(unpack(data, max_bytes=MAX_HEADER_PROOF_BYTES), "header proof", 4)
         return cls(
             anchor=_read_sealed(fields[0]),

@@ -1,1 +1,1 @@
-"""What the rules are built from: errors, encoding, hashes, signatures and Merkle trees."""
+"""Primitives that the consensus rules are built on: errors, encoding, hashes, signatures and Merkle trees."""

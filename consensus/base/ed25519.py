@@ -1,10 +1,10 @@
-"""Ed25519 verification that every node agrees on, whatever library is underneath.
+"""Strict Ed25519 verification that gives the same result on every node.
 
-Owns the byte checks that come before the library: S below the group order, A and R canonically encoded and
-not of small order. What passes them is left to the library's cofactorless verification (RFC 8032, 5.1.7,
-with the equation [S]B = R + [k]A), on which libraries agree; libsodium is the fastest of them at hand
-(`docs/adr/0012-libsodium-verifies.md`). A library of another mind about keys of mixed order would split the chain, so
-a node asks :func:`check_library` first. Making signatures is in `signing`.
+Ed25519 libraries disagree on edge cases, so this module first checks the bytes itself: S must be below the
+group order, and A and R must be canonically encoded and not of small order. It then uses cofactorless
+verification (RFC 8032, 5.1.7, with the equation [S]B = R + [k]A) from libsodium, the fastest library
+available (`docs/adr/0012-libsodium-verifies.md`). A library that treats mixed-order keys differently would
+cause a chain split, so a node runs :func:`check_library` at startup. Signing is in :mod:`.signing`.
 
 Source: RFC 8032; Chalkias, Garillot, Nikolaenko, "Taming the many EdDSAs" (2020).
 """
@@ -26,10 +26,10 @@ SIGNATURE_BYTES: Final = 64
 """Size of a signature: the encoded point R, then the scalar S in little-endian order."""
 
 FIELD_PRIME: Final = 2**255 - 19
-"""p: coordinates are integers modulo p."""
+"""The prime p of the field in which curve coordinates lie."""
 
 GROUP_ORDER: Final = 2**252 + 27742317777372353535851937790883648493
-"""L: the order of the base point; S is below it."""
+"""The order L of the base point. A signature's scalar S must be below it."""
 
 _CURVE_D: Final = -121665 * pow(121666, -1, FIELD_PRIME) % FIELD_PRIME
 _SIGN_BIT: Final = 1 << 255
@@ -49,15 +49,15 @@ def _small_order_encodings() -> frozenset[bytes]:
 
 
 SMALL_ORDER_ENCODINGS: Final = _small_order_encodings()
-"""Encodings refused as A and as R."""
+"""Encodings of small-order points, which are rejected both as public key A and as signature point R."""
 
 
 def _point_problem(encoding: bytes) -> str | None:
-    """Return what the byte checks hold against an encoded point, None when nothing."""
+    """Return why an encoded point is unacceptable (length, small order or non-canonical), or None if it is fine."""
     if len(encoding) != _POINT_BYTES:
         return f"{len(encoding)} bytes"
     if encoding in SMALL_ORDER_ENCODINGS:
-        # This also holds the only two encodings with x = 0 and the sign bit set: y = 1 and y = -1.
+        # The set includes the only two encodings with x = 0 and the sign bit set: y = 1 and y = -1.
         return "a point of small order"
     if int.from_bytes(encoding, "little") % _SIGN_BIT >= FIELD_PRIME:
         return "a coordinate that is not below p"
@@ -75,7 +75,7 @@ def _is_on_curve(encoding: bytes) -> bool:
 def check_public_key(key: bytes) -> None:
     """Raise DecodeError unless `key` is the canonical encoding of a curve point that is not of small order.
 
-    For keys that are about to get a role; `verify` does not need it first.
+    Use this before granting a role to a key. `verify` does not require it.
     """
     problem = _point_problem(key)
     if problem is None and not _is_on_curve(key):
@@ -86,14 +86,14 @@ def check_public_key(key: bytes) -> None:
 
 @lru_cache(maxsize=4096)
 def has_prime_order(key: bytes) -> bool:
-    """Tell whether a key is a canonical point of order L: no part of it is of small order."""
+    """Return whether a key is a canonical point of the prime-order subgroup, with no small-order component."""
     return _point_problem(key) is None and crypto_core_ed25519_is_valid_point(key)
 
 
 def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
-    """Return whether `signature` (64 bytes) over `message` is that of `public_key` (32 bytes). Never raises.
+    """Return whether `signature` (64 bytes) is valid for `message` under `public_key` (32 bytes). Never raises.
 
-    False as well for every encoding that the byte checks refuse, whatever a library thinks of it.
+    Non-canonical encodings and small-order points are always rejected, even if the library would accept them.
     """
     if len(signature) != SIGNATURE_BYTES:
         return False
@@ -109,7 +109,7 @@ def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
 
 
 class LibraryMismatch(ConsensusError):
-    """The installed library would take or refuse other signatures than the rest of the network."""
+    """The installed Ed25519 library accepts or rejects different signatures than the rest of the network does."""
 
 
 _MIXED_KEY: Final = "7300b6da1fe6a8ad4a3fc441e3cd912c4ae13473c2ed925647c41d17d8670016"
@@ -154,14 +154,14 @@ _KNOWN_ANSWERS: Final = (
         True,
     ),
 )
-"""What the signature is made with, key, signature, and whether rule 4 of the page holds for it."""
+"""Test vectors for `check_library`, as (description, public key, signature, whether it must verify)."""
 
 
 def check_library() -> None:
-    """Ask the library about signatures whose answers are known.
+    """Run the Ed25519 library on edge-case signatures whose correct results are known.
 
     Raises:
-        LibraryMismatch: it gives another answer, so this machine would leave the network's chain.
+        LibraryMismatch: a result differs, so this node could split from the network's chain.
     """
     for what, key, signature, valid in _KNOWN_ANSWERS:
         if verify(bytes.fromhex(key), bytes.fromhex(signature), _KNOWN_MESSAGE) is not valid:

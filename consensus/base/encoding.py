@@ -1,9 +1,9 @@
-"""Canonical MessagePack: the one byte encoding of every variable-size structure.
+"""Canonical MessagePack, the encoding of every variable-size structure in the protocol.
 
-Owns the subset of MessagePack that the protocol uses (nil, booleans, unsigned integers, byte
-strings, UTF-8 text and positional arrays, each in its shortest form) and the field checks that
-turn a decoded array into typed values. It refuses maps, floats, extension types, negative
-integers, trailing bytes and any encoding that is not the shortest one.
+Only a subset is allowed: nil, booleans, unsigned integers, byte strings, UTF-8 text and arrays, each in its
+shortest form. Maps, floats, extension types, negative integers and trailing bytes are rejected, so every
+value has exactly one encoding. The ``as_*`` functions check the type and size of a decoded field and raise
+DecodeError.
 
 Source: MessagePack specification; ``docs/protocol.md``, section "Encoding".
 """
@@ -17,29 +17,34 @@ import msgpack
 from .errors import DecodeError
 
 MAX_ITEMS_DEFAULT = 64
-"""Elements that one array may hold unless the structure's own limit says otherwise."""
+"""Default limit on the number of elements in one decoded array."""
 
 MAX_DEPTH = 6
-"""Arrays within arrays. The deepest structure of the protocol needs four."""
+"""Deepest allowed nesting of arrays. The deepest structure in the protocol needs four levels."""
 
 VALUES_PER_ITEM = 16
-"""All arrays of a structure together may hold this many times what one may; an empty array, one byte on the
-wire, takes 64 bytes of memory."""
+"""All arrays of a structure together may have this many times ``max_items`` elements.
+
+This limits memory use: an empty array is one byte on the wire but 64 bytes in memory.
+"""
 
 _FORBIDDEN_RANGES = ((0x00, 0x1F), (0x7F, 0x9F), (0x2028, 0x202E), (0x2066, 0x2069))
 _FORBIDDEN_IN_TEXT = frozenset(
     chr(code) for first, last in _FORBIDDEN_RANGES for code in range(first, last + 1)
 )
-"""C0, DEL and C1, line and paragraph separators, and what changes the direction of writing. A closed list:
-a property from Unicode's tables (as ``str.isprintable``) would depend on the version of Python."""
+"""Characters banned from text fields: C0, DEL, C1, line and paragraph separators, and bidirectional controls.
+
+The list is fixed because a Unicode property such as ``str.isprintable`` depends on the Python version.
+"""
 
 PACK_BUFFER_BYTES = 1_024
-"""Room that a value is packed into to begin with. The library's own default is a mebibyte for each value, which
-costs more than the packing of a small one."""
+"""Initial buffer size for encoding. Allocating msgpack's default of 1 MiB costs more than encoding a small value."""
 
 QUICK_BYTES_MAX = 8_192
-"""Up to here the library decodes first. It makes room for all that an array claims to hold, which for more bytes would
-be too much room for bytes that are no structure."""
+"""Largest input that is first tried with the fast msgpack decoder.
+
+That decoder allocates the claimed length of each array up front, which larger malicious inputs could abuse.
+"""
 
 U8, U16, U32, U64 = 8, 16, 32, 64
 """Widths in bits of the unsigned integers of the protocol."""
@@ -54,7 +59,7 @@ def pack(value: object) -> bytes:
 
 
 def packed_bytes_size(size: int) -> int:
-    """Return how many bytes a byte string of `size` takes when it is packed."""
+    """Return the encoded size of a byte string of `size` bytes, including its MessagePack prefix."""
     if size < 1 << 8:
         return 2 + size
     return 3 + size if size < 1 << 16 else 5 + size
@@ -65,14 +70,14 @@ def unpack(
 ) -> Value:
     """Decode one canonical value that fills ``data`` exactly.
 
-    ``max_bytes`` bounds the input before anything is parsed, ``max_items`` every array within it and, times
-    ``VALUES_PER_ITEM``, all of them together, ``max_depth`` the arrays within each other. A claimed length is
-    checked against the bytes that are left before anything is allocated for it, so hostile input costs a small
-    multiple of its own length.
+    ``max_bytes`` limits the input before parsing, ``max_depth`` the nesting, and ``max_items`` each array.
+    All arrays together are limited to ``VALUES_PER_ITEM * max_items`` elements. A claimed length is checked
+    against the remaining bytes before allocation, so hostile input uses only a small multiple of its own
+    size.
 
     Raises:
-        DecodeError: too long, malformed, truncated, of a type outside the subset, or not in the
-            shortest form.
+        DecodeError: the data is too long, malformed, truncated, of a forbidden type, or not in the shortest
+            form.
     """
     if len(data) > max_bytes:
         raise DecodeError("structure", expected=f"at most {max_bytes} bytes", got=f"{len(data)} bytes")
@@ -93,10 +98,9 @@ _PLAIN = frozenset((int, bytes, bool, str, type(None)))
 
 
 def _unpack_quickly(data: bytes, max_items: int, max_depth: int) -> Value:
-    """Decode with the library; None for whatever is not surely canonical: `_Reader` decides and tells why.
+    """Decode a small input with the msgpack library. Return None if in doubt, so that `_Reader` decides.
 
-    What the library packs is the shortest form, so a value that packs to the same bytes was written in it.
-    Only for few items and bytes (`QUICK_BYTES_MAX`).
+    The library always encodes the shortest form, so a value that re-encodes to the same bytes was canonical.
     """
     try:
         value: Value = msgpack.unpackb(data, max_array_len=max_items, max_map_len=0, max_ext_len=0)
@@ -108,7 +112,7 @@ def _unpack_quickly(data: bytes, max_items: int, max_depth: int) -> Value:
 
 
 def _is_plain(value: Value, max_items: int, max_depth: int) -> bool:
-    """Tell whether a decoded value is of the subset, and neither too deep nor of too many parts."""
+    """Return whether a decoded value uses only the allowed types and is within the depth and size limits."""
     level, left, depth = [value], VALUES_PER_ITEM * max_items, max_depth
     while level:
         inner: list[Value] = []
@@ -130,7 +134,7 @@ _CONSTANTS: dict[int, bool | None] = {0xC0: None, 0xC2: False, 0xC3: True}
 _FIX_ARRAY, _FIX_TEXT, _FIX_TEXT_END = 0x90, 0xA0, 0xC0
 _FIX_UINT_END = 0x80
 
-# First byte -> (bytes of the number that follows, least number that needs so many).
+# Type byte -> (size of the number that follows, smallest number for which this is the shortest form).
 _UINTS = {0xCC: (1, 0x80), 0xCD: (2, 1 << 8), 0xCE: (4, 1 << 16), 0xCF: (8, 1 << 32)}
 _BINARIES = {0xC4: (1, 0), 0xC5: (2, 1 << 8), 0xC6: (4, 1 << 16)}
 _TEXTS = {0xD9: (1, 32), 0xDA: (2, 1 << 8), 0xDB: (4, 1 << 16)}
@@ -138,7 +142,7 @@ _ARRAYS = {0xDC: (2, 16), 0xDD: (4, 1 << 16)}
 
 
 class _Reader:
-    """Reads values off a byte string, refusing every form but the shortest."""
+    """A strict MessagePack decoder that accepts only the shortest encoding of each value."""
 
     __slots__ = ("data", "max_items", "position", "values_left")
 
@@ -249,7 +253,7 @@ def as_bytes(value: object, name: str, *, size: int | None = None, max_size: int
 
 
 def as_text(value: object, name: str, *, max_bytes: int) -> str:
-    """Require UTF-8 text of at most ``max_bytes`` bytes without control characters (a closed list)."""
+    """Require UTF-8 text of at most ``max_bytes`` bytes without control characters."""
     if not isinstance(value, str):
         raise DecodeError(name, expected="text", got=_kind(value))
     size = len(value.encode())
@@ -261,7 +265,7 @@ def as_text(value: object, name: str, *, max_bytes: int) -> str:
 
 
 def split_fixed(packed: bytes, name: str, *, size: int, max_items: int) -> tuple[bytes, ...]:
-    """Cut a packed array of fixed-size items; the count is the length divided by ``size``."""
+    """Split concatenated items of ``size`` bytes each. Raises DecodeError for a partial item or too many."""
     if len(packed) % size:
         raise DecodeError(name, expected=f"a multiple of {size} bytes", got=f"{len(packed)} bytes")
     if len(packed) > size * max_items:

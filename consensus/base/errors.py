@@ -1,7 +1,7 @@
-"""Every way in which something can be refused, by name.
+"""The table of named protocol rules (`RULES`) and the exceptions that report a broken rule or bad data.
 
-Owns the table of rules (`RULES`) and the exceptions that carry them. It decides nothing: the modules that
-check raise these, and the node reads `permanent`, `punish` and `cacheable` to choose what happens next.
+The validation modules raise these errors. The node reads a rule's `permanent`, `punish` and `cacheable` flags
+to decide whether to retry, to penalise the peer and to remember the block as invalid.
 """
 
 from __future__ import annotations
@@ -14,14 +14,18 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """One named rule of the protocol.
+    """A named rule of the protocol, and how a node reacts when it is broken.
 
-    `permanent`: False when the same object may become valid later (time passes, a parent arrives).
-    `punish`: whether handing over the offending object costs a peer its standing. Rules that an honest peer
-    breaks in a race (a sequence number used up meanwhile, an expiry) are not punished.
-    `cacheable`: whether the failure, found in a block, is a property of its hash. A seal or a body that does not
-    match says nothing about the hash it came with, so it must never be remembered against it. A statement that is
-    refused alone is never remembered by its id: sequences, references and roles change with the chain.
+    `permanent` is False if the same object may become valid later, when time passes or a parent arrives.
+
+    `punish` says whether the peer that sent the object is penalised. It is False for rules that an honest
+    peer can break in a race, such as a sequence number that has just been used or a statement that has just
+    expired.
+
+    `cacheable` says whether a block that breaks the rule may be remembered as invalid by its hash. It is
+    False for a bad signature or a mismatched body, which anyone can attach to a valid header. A statement
+    rejected outside a block is never remembered by its id, because sequences, references and roles change
+    with the chain.
     """
 
     code: str
@@ -84,10 +88,9 @@ RULES: Final[Mapping[str, Rule]] = MappingProxyType({rule.code: rule for rule in
 
 
 class ConsensusError(Exception):
-    """Something was refused: `code` names the reason, `message` says expected, got and what to do."""
+    """Base class of consensus errors. `code` is a machine-readable reason, and `message` explains it to a person."""
 
     def __init__(self, code: str, message: str) -> None:
-        """Keep the machine-readable `code` and the human `message`."""
         super().__init__(code, message)
         self.code = code
         self.message = message
@@ -105,10 +108,10 @@ def _compare(what: str, expected: object, got: object) -> str:
 
 
 class DecodeError(ConsensusError):
-    """Bytes that are not the one canonical form of what they should hold. Always permanent."""
+    """The input is not the canonical encoding of a valid value. Retrying never helps."""
 
     def __init__(self, what: str, *, expected: object, got: object) -> None:
-        """`what` names the structure or field."""
+        """Describe the mismatch. `what` names the structure or field that could not be decoded."""
         super().__init__("decode-error", _compare(what, expected, got))
         self.what = what
         self.expected = expected
@@ -116,10 +119,10 @@ class DecodeError(ConsensusError):
 
 
 class ProofError(ConsensusError):
-    """A proof that does not lead from what it is about to the root it is checked against."""
+    """A proof is invalid: for example, its Merkle path does not lead to the expected root."""
 
     def __init__(self, what: str, *, expected: object, got: object) -> None:
-        """`what` names the proof or the part of it that fails."""
+        """Describe the mismatch. `what` names the proof, or the part of it that failed."""
         super().__init__("bad-proof", _compare(what, expected, got))
         self.what = what
         self.expected = expected
@@ -127,12 +130,12 @@ class ProofError(ConsensusError):
 
 
 class RuleViolation(ConsensusError):
-    """A permanent rule is broken: the object will never be valid on this chain."""
+    """A block or statement breaks a protocol rule. Unless the error is `Temporary`, it is invalid on this chain."""
 
     permanent = True
 
     def __init__(self, rule: Rule | str, *, expected: object, got: object) -> None:
-        """Raise KeyError when `rule` is not in the table, ValueError when it belongs to the other class."""
+        """Look up `rule`. Raises KeyError if it is unknown, ValueError if its `permanent` flag differs from ours."""
         self.rule = RULES[rule.code if isinstance(rule, Rule) else rule]
         if self.rule.permanent is not self.permanent:
             raise ValueError(
@@ -144,6 +147,6 @@ class RuleViolation(ConsensusError):
 
 
 class Temporary(RuleViolation):
-    """A rule is not met yet. Never punished, never remembered; the same object may be offered again."""
+    """A rule is not met yet. The sender is not penalised, and the same object may be accepted later."""
 
     permanent = False

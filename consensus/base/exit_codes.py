@@ -4,30 +4,29 @@ from enum import IntEnum
 
 
 class ExitCode(IntEnum):
-    """What a shell is told."""
+    """The exit status of a facechain command."""
 
     OK = 0
-    """Done; for an audit: verified."""
+    """The command succeeded. In an audit, the image was verified."""
     NOT_FOUND = 1
-    """What was asked for is not there."""
+    """The requested image or other object was not found."""
     FAILED = 2
-    """A check failed; for an audit: altered."""
+    """A check failed. In an audit, the image or its evidence was altered."""
     USAGE = 3
-    """The command line, a file it names or a configuration is not as expected."""
+    """The command line, an input file or the configuration is invalid."""
     UNREACHABLE = 4
-    """No node answers."""
+    """No node could be reached."""
     REFUSED = 5
-    """Understood, but not to be done: no right to, no room for it, a part not installed."""
+    """The request was valid but refused: a permission, storage space or an optional component is missing."""
     OUTDATED = 6
-    """The network's chain came to a protocol version that this release does not know."""
+    """The network has upgraded to a protocol version that this release does not support."""
     WITHDRAWN = 7
-    """For an audit: registered, but the image or what it was made with was withdrawn, or the key is disputed."""
+    """The audited image is registered, but it or one of its stages was withdrawn, or the signing key is disputed."""
     UNVOUCHED = 8
-    """For an audit: nothing is settled. Nothing of one's own vouches for the chain, or the node that was asked may not
-    know all registrations."""
+    """The audit is inconclusive: there is no trust anchor for the chain, or the node may not know all registrations."""
     INTERNAL = 70
-    """A fault of facechain itself."""
+    """An internal error, which is a bug in facechain."""
     INTERRUPTED = 130
-    """Ended by Ctrl-C."""
+    """The user pressed Ctrl-C."""
     BROKEN_PIPE = 141
-    """Whoever read the output went away."""
+    """The program that was reading the output closed the pipe."""

@@ -1,10 +1,10 @@
-"""The growing Merkle tree over header hashes: RFC 6962's tree, kept as a Merkle mountain range.
+"""The history tree: an append-only RFC 6962 Merkle tree over block hashes, stored as a Merkle mountain range.
 
-Owns which nodes are stored and under which keys: the root of every perfect subtree, under
-level u8 ‖ index u64 big-endian, where node (level, index) covers the leaves index·2^level to
-(index + 1)·2^level - 1. Appending, the root and a proof cost O(log n) reads; the number of leaves is the
-caller's to keep. Proofs are checked with `merkle.check_inclusion`. Leaves are never removed: a
-reorganisation takes the stored nodes back through the undo data of its blocks.
+The root of every perfect subtree is stored under the key level (u8) ‖ index (big-endian u64). Node (level,
+index) covers the leaves from index·2^level to (index + 1)·2^level - 1. Appending, computing the root and
+proving each take O(log n) reads. The caller keeps track of the number of leaves, and checks proofs with
+`merkle.check_inclusion`. There is no removal: a reorganisation restores the stored nodes from the undo data
+of its blocks.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from .kv import MissingNode, Nodes
 from .merkle import EMPTY_ROOT, node_hash
 
 KEY_BYTES: Final = 9
-"""Size of a node's key."""
+"""Size of the storage key of a tree node."""
 
 MAX_SIZE: Final = 2**64 - 1
-"""Leaf numbers are written as u64."""
+"""Most leaves in the tree, since leaf numbers are encoded as u64."""
 
 
 def node_key(level: int, index: int) -> bytes:
@@ -39,10 +39,10 @@ def _check_size(size: int) -> None:
 
 
 def append(nodes: Nodes, size: int, leaf_hash: bytes) -> int:
-    """Append a leaf hash to the tree of `size` leaves; return the new size.
+    """Append a leaf hash to a tree of `size` leaves, and return the new size.
 
-    Writes the leaf and every subtree that it completes. ValueError on a bad size, MissingNode (of `kv`) when
-    a left neighbour is not stored.
+    Stores the leaf and every subtree that it completes. Raises ValueError for an invalid size, and
+    MissingNode if a required node is not stored.
     """
     _check_size(size + 1)
     level, index, computed = 0, size, leaf_hash
@@ -60,7 +60,7 @@ def _peaks(size: int) -> list[tuple[int, int]]:
 
 
 def _fold(nodes: Nodes, peaks: list[tuple[int, int]]) -> bytes:
-    """Hash adjoining subtrees, of falling width, into one node: from the right, as RFC 6962 splits them."""
+    """Hash adjacent subtrees, widest first, into one root. They are combined from the right, as in RFC 6962."""
     computed = _node(nodes, *peaks[-1])
     for level, index in reversed(peaks[:-1]):
         computed = node_hash(_node(nodes, level, index), computed)
@@ -74,9 +74,9 @@ def root(nodes: Nodes, size: int) -> bytes:
 
 
 def prove(nodes: Nodes, size: int, index: int) -> tuple[bytes, ...]:
-    """Return the inclusion proof of leaf `index` in the tree of `size` leaves, siblings from the leaf up.
+    """Return the inclusion proof of leaf `index` in the tree of `size` leaves: its siblings from the leaf up.
 
-    IndexError when there is no such leaf, MissingNode when a node is not stored.
+    Raises IndexError if there is no such leaf, and MissingNode if a required node is not stored.
     """
     _check_size(size)
     if not 0 <= index < size:

@@ -1,7 +1,8 @@
-"""Key-value views of the chain state: the ports that stores fill, an overlay of changes, and their undo.
+"""The key-value interface between the consensus rules and a store.
 
-Owns the names of the state's buckets and the canonical form of a change set. It knows nothing about what
-the buckets hold, and keeps nothing on disk: a store hands in a `StateReader` and takes away a `Delta`.
+The chain state is divided into named buckets. A store provides a `StateReader`. The rules write to an
+in-memory `Overlay` on top of it, and return a `Delta` that the store applies, or inverts to undo a block. The
+meaning of the keys and values is defined in :mod:`facechain.consensus.state`.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from .encoding import as_array, as_bytes, as_list, pack, unpack
 from .errors import DecodeError
 
 MAX_KEY_BYTES: Final = 256
-"""Longest key of a bucket; LMDB allows 511 bytes, of which a store may need some itself."""
+"""Longest key in a bucket. LMDB allows 511 bytes, and a store may need some of them for a prefix."""
 
 _CHANGE_FIELDS: Final = 4
 
 
 class Bucket(StrEnum):
-    """Named parts of the chain state. A `*_TREE` bucket holds the nodes of the sparse tree over its sibling."""
+    """The named parts of the chain state. Bucket `X_TREE` stores the sparse Merkle tree over bucket `X`."""
 
     ROLES = "roles"
     ROLES_TREE = "roles-tree"
@@ -36,34 +37,34 @@ class Bucket(StrEnum):
     HISTORY = "history"
     META_STATE = "meta-state"
     RECORD_INDEX = "record-index"
-    """What the chain commits to of its records, since protocol version 2."""
+    """The commitment to all registered pixel hashes. Used since protocol version 2."""
 
 
 _BUCKET_NAMES: Final = frozenset(bucket.value for bucket in Bucket)
 
 
 class MissingNode(LookupError):
-    """A tree's stored node is not there: the store is damaged, or belongs to another state. Nobody's fault."""
+    """A Merkle tree node is missing from the store, which is damaged or has another state. No peer is to blame."""
 
 
 class Nodes(Protocol):
-    """One bucket, or anything else that keeps bytes under bytes."""
+    """A mapping from bytes to bytes, usually one bucket, in which a Merkle tree stores its nodes."""
 
     def get(self, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""
         ...
 
     def put(self, key: bytes, value: bytes, /) -> None:
-        """Keep `value` under `key`."""
+        """Store `value` under `key`."""
         ...
 
     def delete(self, key: bytes, /) -> None:
-        """Forget `key`; nothing happens when it is not there."""
+        """Delete `key` if it exists."""
         ...
 
 
 class StateReader(Protocol):
-    """Read access to all buckets at one moment of the chain."""
+    """Read access to all buckets of the chain state as of one block."""
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
         """Return the value under `key` in `bucket`, None when there is none."""
@@ -71,7 +72,7 @@ class StateReader(Protocol):
 
 
 class Change(NamedTuple):
-    """One key of one bucket before and after; None means absent. A tuple, since a block makes many."""
+    """The old and new value of one state key, where None means absent. It is a tuple because a block makes many."""
 
     bucket: Bucket
     key: bytes
@@ -81,7 +82,7 @@ class Change(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delta:
-    """What a block changed: real changes only, in ascending order of (bucket name, key), each key once."""
+    """The state changes of one block, sorted by (bucket name, key). Each changed key appears exactly once."""
 
     changes: tuple[Change, ...]
 
@@ -92,7 +93,7 @@ class Delta:
         return len(self.changes)
 
     def inverse(self) -> Delta:
-        """Return the change set that takes this one back (the block's undo data)."""
+        """Return the delta that reverts this one, which is the block's undo data."""
         return Delta(
             changes=tuple(Change(bucket=c.bucket, key=c.key, old=c.new, new=c.old) for c in self.changes)
         )
@@ -103,7 +104,7 @@ class Delta:
 
     @classmethod
     def decode(cls, data: bytes) -> Delta:
-        """Read what `encode` wrote; DecodeError on anything else, including another order or encoding."""
+        """Decode a delta. Raises DecodeError if it is malformed, out of order or not canonical."""
         rows = as_list(unpack(data, max_bytes=len(data), max_items=len(data)), "delta", max_items=len(data))
         changes = tuple(_change_from(row) for row in rows)
         _check_order(changes)
@@ -134,38 +135,37 @@ def _check_order(changes: tuple[Change, ...]) -> None:
 
 
 class Overlay:
-    """Changes on top of a reader that is left as it is.
+    """A layer of uncommitted changes on top of a state reader, which is never modified.
 
-    Reads see the changes first. Each key of the reader is read at most once more when the delta is made.
-    An overlay is itself a reader, so another one can lie on top of it, and be taken in (`take`) or thrown away.
+    Reads see the changes first. Building the delta reads each changed key from the reader once more. An
+    overlay is itself a reader, so overlays can be stacked, and the upper one merged (`take`) or discarded.
     """
 
     def __init__(self, reader: StateReader) -> None:
-        """Start without changes over `reader`."""
         self._reader = reader
         self._changed: defaultdict[Bucket, dict[bytes, bytes | None]] = defaultdict(dict)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
-        """Return the value under `key` as changed here, else as the reader has it."""
+        """Return the value under `key` from this overlay if it was changed, and otherwise from the reader."""
         changed = self._changed[bucket]
         return changed[key] if key in changed else self._reader.get(bucket, key)
 
     def put(self, bucket: Bucket, key: bytes, value: bytes, /) -> None:
-        """Keep `value` under `key`; ValueError on a key longer than `MAX_KEY_BYTES`."""
+        """Store `value` under `key`. Raises ValueError if the key is longer than `MAX_KEY_BYTES`."""
         if len(key) > MAX_KEY_BYTES:
             raise ValueError(f"key: expected at most {MAX_KEY_BYTES} bytes, got {len(key)}")
         self._changed[bucket][key] = value
 
     def delete(self, bucket: Bucket, key: bytes, /) -> None:
-        """Forget `key`; nothing happens when it is not there."""
+        """Delete `key` if it exists."""
         self._changed[bucket][key] = None
 
     def bucket(self, name: Bucket) -> BucketView:
-        """Return one bucket of this overlay as `Nodes`; it stays live."""
+        """Return a live, writable view of one bucket of this overlay."""
         return BucketView(self, name)
 
     def apply(self, changes: Iterable[Change]) -> None:
-        """Write the `new` side of every change. ValueError when the `old` side is not what is there."""
+        """Write the `new` value of every change. Raises ValueError if the current value is not its `old` one."""
         for change in changes:
             if self.get(change.bucket, change.key) != change.old:
                 raise ValueError(
@@ -175,18 +175,18 @@ class Overlay:
             self._changed[change.bucket][change.key] = change.new
 
     def changed(self) -> Iterator[tuple[Bucket, bytes, bytes | None]]:
-        """Yield what was written, in no order; a value may be the one that was there before."""
+        """Yield (bucket, key, value) for every key written, in any order, even if its value did not change."""
         for bucket, entries in self._changed.items():
             for key, new in entries.items():
                 yield bucket, key, new
 
     def take(self, upper: Overlay) -> None:
-        """Take in the changes of an overlay that lies on this one."""
+        """Merge in the changes of an overlay that is stacked on this one."""
         for bucket, entries in upper._changed.items():
             self._changed[bucket].update(entries)
 
     def delta(self) -> Delta:
-        """Return the real changes (old differs from new) since the start, sorted by (bucket name, key)."""
+        """Return the keys whose values differ from the reader's, sorted by (bucket name, key)."""
         found = []
         for bucket, entries in sorted(self._changed.items()):
             for key in sorted(entries):
@@ -197,23 +197,19 @@ class Overlay:
 
 
 class BucketView:
-    """One bucket of an `Overlay`, as the tree modules want it (`Nodes`)."""
+    """One bucket of an `Overlay`, with the `Nodes` interface that the Merkle tree functions take."""
 
     __slots__ = ("_name", "_overlay")
 
     def __init__(self, overlay: Overlay, name: Bucket) -> None:
-        """Look at bucket `name` of `overlay`."""
         self._overlay = overlay
         self._name = name
 
     def get(self, key: bytes, /) -> bytes | None:
-        """Return the value under `key`, None when there is none."""
         return self._overlay.get(self._name, key)
 
     def put(self, key: bytes, value: bytes, /) -> None:
-        """Keep `value` under `key`."""
         self._overlay.put(self._name, key, value)
 
     def delete(self, key: bytes, /) -> None:
-        """Forget `key`; nothing happens when it is not there."""
         self._overlay.delete(self._name, key)

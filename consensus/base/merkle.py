@@ -1,9 +1,9 @@
-"""Merkle trees over a list of leaves, and proofs in them, exactly as transparency logs have them.
+"""Merkle trees over a list of leaves, with inclusion and consistency proofs, as in Certificate Transparency.
 
-Owns the hashing of leaves and nodes. Trees are given by their leaf hashes and are computed from scratch;
-the tree that grows with the chain and keeps its nodes is in `history`.
+The functions here take a list of leaf hashes and compute the tree from scratch. The stored tree that grows
+with the chain is in :mod:`.history`.
 
-Source: RFC 6962 section 2.1 (trees), RFC 9162 section 2.1 (the same trees; algorithms for checking).
+Source: RFC 6962 section 2.1 (trees), RFC 9162 section 2.1 (the same trees, with verification algorithms).
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def node_hash(left: bytes, right: bytes) -> bytes:
 
 
 def _parents(level: Sequence[bytes]) -> list[bytes]:
-    """Return the level above: pairs are hashed, a last one without a partner moves up as it is."""
+    """Return the next level of the tree: hash each pair, and promote an unpaired last node unchanged."""
     above = [node_hash(level[i], level[i + 1]) for i in range(0, len(level) - 1, 2)]
     if len(level) % 2:
         above.append(level[-1])
@@ -66,7 +66,7 @@ def inclusion_proof(leaf_hashes: Sequence[bytes], index: int) -> tuple[bytes, ..
 
 
 class Tree:
-    """A tree that keeps its nodes, so that a proof costs a step for each level instead of a hash for each leaf."""
+    """A Merkle tree that keeps all its nodes in memory, so that each proof takes O(log n) time instead of O(n)."""
 
     __slots__ = ("_levels", "size")
 
@@ -80,11 +80,11 @@ class Tree:
 
     @property
     def byte_count(self) -> int:
-        """How much memory the nodes take."""
+        """Total size of the tree's node hashes."""
         return sum(map(len, self._levels))
 
     def prove(self, index: int) -> tuple[bytes, ...]:
-        """Return the same as :func:`inclusion_proof`. IndexError outside the tree."""
+        """Return the inclusion proof of leaf `index`. Raises IndexError if there is no such leaf."""
         if not 0 <= index < self.size:
             raise IndexError(f"leaf index: expected 0 to {self.size - 1}, got {index}")
         proof = []
@@ -97,9 +97,9 @@ class Tree:
 
 
 def consistency_proof(leaf_hashes: Sequence[bytes], old_size: int) -> tuple[bytes, ...]:
-    """Return PROOF(old_size) of RFC 6962: the tree over the first `old_size` leaves is a prefix of this one.
+    """Return the RFC 6962 proof that the tree over the first `old_size` leaves is a prefix of this one.
 
-    Empty when nothing needs showing (old size 0, or the same size). ValueError when it is out of range.
+    The proof is empty if `old_size` is 0 or the full size. Raises ValueError if it is out of range.
     """
     size = len(leaf_hashes)
     if not 0 <= old_size <= size:
@@ -110,7 +110,7 @@ def consistency_proof(leaf_hashes: Sequence[bytes], old_size: int) -> tuple[byte
 
 
 def _subproof(leaves: Sequence[bytes], old_size: int, *, whole: bool) -> list[bytes]:
-    """SUBPROOF of RFC 6962; `whole`: the old subtree is the whole old tree, whose root the checker has."""
+    """Return SUBPROOF of RFC 6962. `whole` means that the subtree is the entire old tree, whose root is known."""
     size = len(leaves)
     if old_size == size:
         return [] if whole else [root(leaves)]
@@ -121,16 +121,16 @@ def _subproof(leaves: Sequence[bytes], old_size: int, *, whole: bool) -> list[by
 
 
 def _check_hashes(what: str, hashes: Sequence[bytes]) -> None:
-    """Refuse what is no hash: joined to another one, it could stand for a leaf or for two hashes."""
+    """Reject hashes of the wrong length. Once concatenated, they could be mistaken for a leaf or another pair."""
     for item in hashes:
         if len(item) != HASH_BYTES:
             raise ProofError(what, expected=f"hashes of {HASH_BYTES} bytes", got=f"{len(item)} bytes")
 
 
 def check_inclusion(*, leaf: bytes, index: int, size: int, proof: Sequence[bytes], root: bytes) -> None:
-    """Raise ProofError unless the leaf hash `leaf` is at `index` of the tree of `size` leaves under `root`.
+    """Raise ProofError unless the leaf hash `leaf` is at `index` in the tree of `size` leaves under `root`.
 
-    The checker computes `leaf` itself, with `leaf_hash`. Algorithm of RFC 9162, 2.1.3.2.
+    The caller must compute `leaf` itself, with `leaf_hash`. The algorithm is that of RFC 9162, 2.1.3.2.
     """
     if not 0 <= index < size:
         raise ProofError("inclusion proof index", expected=f"0 to {size - 1}", got=index)
@@ -160,9 +160,9 @@ def check_inclusion(*, leaf: bytes, index: int, size: int, proof: Sequence[bytes
 def check_consistency(
     *, old_size: int, new_size: int, old_root: bytes, new_root: bytes, proof: Sequence[bytes]
 ) -> None:
-    """Raise ProofError unless the old tree is a prefix of the new one. Algorithm of RFC 9162, 2.1.4.2.
+    """Raise ProofError unless the old tree is a prefix of the new one (RFC 9162, 2.1.4.2).
 
-    From size 0 and between equal sizes the proof is empty, and the roots speak for themselves.
+    If the old size is 0 or equals the new size, the proof must be empty and only the roots are checked.
     """
     if not 0 <= old_size <= new_size:
         raise ProofError("consistency proof sizes", expected=f"old size 0 to {new_size}", got=old_size)

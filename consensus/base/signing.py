@@ -1,7 +1,8 @@
-"""Domain-separated signatures, and the two kinds of keys that make them.
+"""Domain-separated Ed25519 signatures, and the two kinds of key that make them.
 
-Owns the purposes and the bytes that are signed. Ledger keys (who is who on the chain) and node keys (who is
-who on the wire) are different types with disjoint purposes. Key files and passphrases belong to the node.
+Every signature covers a purpose and the network id, so it cannot be reused in another context or network. A
+ledger key identifies an author on the chain, and a node key identifies a node to its peers. They are
+different types and share no purpose. Key files and passphrases are handled in ``node.keys``.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ SEED_BYTES: Final = 32
 """Size of an Ed25519 private seed (RFC 8032)."""
 
 REMEMBERED_BYTES: Final = 256
-"""Longest message of which :func:`verify_signature` remembers the answer."""
+"""Longest message for which :func:`verify_signature` caches its result."""
 
 
 class Purpose(StrEnum):
-    """What a signature is for. The value is part of the signed bytes; none contains a slash."""
+    """The domain separation label of a signature. It is part of the signed bytes and must not contain a slash."""
 
     STATEMENT = "statement"
     SEAL = "seal"
@@ -38,10 +39,10 @@ class Purpose(StrEnum):
 
 
 def signed_message(purpose: Purpose, network_id: bytes, *parts: bytes) -> bytes:
-    """Return "facechain/" purpose "/v1" ‖ network id (32 bytes) ‖ parts, the bytes that are signed.
+    """Return the bytes that are signed: "facechain/<purpose>/v1" ‖ network id ‖ parts.
 
-    The parts are not delimited: every purpose signs parts of fixed size, or one part.
-    ValueError when the network id is not 32 bytes.
+    The parts are not delimited, so each purpose must sign either fixed-size parts or a single part. Raises
+    ValueError if the network id is not 32 bytes.
     """
     if len(network_id) != HASH_BYTES:
         raise ValueError(f"network id: expected {HASH_BYTES} bytes, got {len(network_id)}")
@@ -51,9 +52,9 @@ def signed_message(purpose: Purpose, network_id: bytes, *parts: bytes) -> bytes:
 def verify_signature(
     public: bytes, signature: bytes, purpose: Purpose, network_id: bytes, *parts: bytes
 ) -> bool:
-    """Return whether `signature` (64 bytes) is that of `public` (32 bytes) for exactly this use.
+    """Return whether `signature` (64 bytes) is valid under key `public` for this purpose, network and data.
 
-    The last answers are remembered: the proofs of one batch carry the same signatures again and again.
+    Recent results are cached, because the proofs for one batch all contain the same signatures.
     """
     message = signed_message(purpose, network_id, *parts)
     check = _verify if len(message) <= REMEMBERED_BYTES else ed25519.verify
@@ -65,7 +66,7 @@ _verify = lru_cache(maxsize=1024)(ed25519.verify)
 
 @dataclass(frozen=True, slots=True, eq=False)
 class _Key:
-    """An Ed25519 private key that signs for the purposes of its class only."""
+    """An Ed25519 private key that signs only for the purposes listed in its subclass."""
 
     private_key: Ed25519PrivateKey = field(repr=False)
     public: bytes = field(init=False)
@@ -77,7 +78,7 @@ class _Key:
 
     @classmethod
     def from_seed(cls, seed: bytes) -> Self:
-        """Return the key of a 32-byte seed; ValueError on another size."""
+        """Derive the key from a 32-byte private seed. Raises ValueError for any other size."""
         if len(seed) != SEED_BYTES:
             raise ValueError(f"seed: expected {SEED_BYTES} bytes, got {len(seed)}")
         return cls(Ed25519PrivateKey.from_private_bytes(seed))
@@ -91,7 +92,7 @@ class _Key:
 
 
 class LedgerKey(_Key):
-    """Who somebody is on the chain: signs statements, seals, the genesis and what hangs on them."""
+    """A private key that identifies its owner on the chain. It signs statements, blocks, the genesis and API requests."""
 
     __slots__ = ()
 
@@ -109,7 +110,7 @@ class LedgerKey(_Key):
 
 
 class NodeKey(_Key):
-    """Who a node is on the wire: signs handshakes, nothing else."""
+    """A private key that identifies a node to its peers. It signs only handshakes."""
 
     __slots__ = ()
 

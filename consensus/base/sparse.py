@@ -1,17 +1,17 @@
-"""Compact sparse Merkle tree: one root over a set of (32-byte key, value), with proofs of absence.
+"""A compact sparse Merkle tree over 32-byte keys, with proofs of membership and of absence.
 
-Owns the shape of the tree, its stored nodes and its proofs. The values themselves stay with the caller: the
-tree knows their hashes. The root depends on the contents only, never on the order of changes.
+The tree stores only the hashes of the values; the caller keeps the values. The root depends only on the
+contents, never on the order of changes.
 
-Shape: a subtree of depth d holds the keys that share their first d bits. The empty subtree is 32 zero bytes;
-one with a single key is that key's leaf, at whatever depth; any other is SHA-256(0x01 ‖ left ‖ right),
-left being the keys whose bit d is 0. A leaf is SHA-256(0x00 ‖ key ‖ SHA-256(value)). The prefixes keep leaves
-and inner nodes apart, and the leaf holds its whole key, so neither passes for the other.
+A subtree at depth d contains the keys that share their first d bits. An empty subtree hashes to 32 zero
+bytes. A subtree with a single key is that key's leaf, SHA-256(0x00 ‖ key ‖ SHA-256(value)), at any depth. Any
+other subtree is SHA-256(0x01 ‖ left ‖ right), where left has the keys whose bit d is 0. The prefixes
+distinguish leaves from inner nodes, and each leaf includes its whole key.
 
-Stored: under depth u16 big-endian ‖ the first `depth` bits of the path, left-aligned in as few bytes as hold
-them: 0x01 ‖ left ‖ right for an inner node, 0x00 ‖ key ‖ value hash for a leaf, nothing for an empty subtree.
-With uniformly spread keys (hashes, public keys) one change costs O(log n) reads and writes; a batch shares the
-upper nodes.
+A node is stored under its depth (big-endian u16) ‖ the first `depth` bits of its path, left-aligned in as few
+bytes as possible. The value is 0x01 ‖ left ‖ right for an inner node, or 0x00 ‖ key ‖ value hash for a leaf.
+Empty subtrees are not stored. With uniformly distributed keys, one change takes O(log n) reads and writes,
+and changes made together share the upper nodes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from .kv import MissingNode, Nodes
 from .merkle import LEAF_PREFIX, NODE_PREFIX, leaf_hash, node_hash
 
 KEY_BITS: Final = 256
-"""Bits of a key, and the greatest depth."""
+"""Length of a key in bits, which is also the greatest depth of the tree."""
 
 EMPTY: Final = ZERO_HASH
 """Hash of an empty subtree, and root of the empty tree."""
@@ -45,9 +45,9 @@ _BIT: Final = tuple(1 << (KEY_BITS - 1 - depth) for depth in range(KEY_BITS))
 
 
 class _Subtree(NamedTuple):
-    """What became of a subtree: its hash, and its (key ‖ value hash) when it is a single leaf.
+    """A subtree after an update: its hash and, if it is a single leaf, that leaf's key ‖ value hash.
 
-    An inner node has been stored already; a leaf has not, because it may still move up.
+    An inner node has already been stored. A leaf has not, because it may still move up.
     """
 
     hash: bytes
@@ -58,7 +58,7 @@ _EMPTY_SUBTREE: Final = _Subtree(EMPTY, None)
 
 
 def node_key(depth: int, path: int) -> bytes:
-    """Return the store's key of the node at `depth`; `path` is a 256-bit number, zero after its first bits."""
+    """Return the storage key of a tree node. `path` is a 256-bit number that is zero after its first `depth` bits."""
     return _DEPTH_BYTES[depth] + path.to_bytes(HASH_BYTES, "big")[: _PATH_BYTES[depth]]
 
 
@@ -81,20 +81,19 @@ def _require(nodes: Nodes, depth: int, path: int) -> bytes:
 
 
 def _node_root(node: bytes | None) -> bytes:
-    # A stored node is exactly what its hash is taken of.
+    # A stored node is exactly the preimage of its hash.
     return EMPTY if node is None else sha256(node)
 
 
 def root(nodes: Nodes) -> bytes:
-    """Return the 32-byte root of the stored tree. MissingNode (of `kv`) when the node is damaged."""
+    """Return the 32-byte root of the stored tree. Raises MissingNode if the root node is damaged."""
     return _node_root(_load(nodes, 0, 0))
 
 
 def update(nodes: Nodes, changes: Mapping[bytes, bytes | None]) -> bytes:
-    """Set (value) or remove (None) every key of `changes` in the stored tree and return the new root.
+    """Apply `changes` to the stored tree and return the new root. A value of None removes its key, if present.
 
-    Removing a key that is not there changes nothing. ValueError when a key is not 32 bytes; MissingNode
-    when the stored tree is damaged.
+    Raises ValueError if a key is not 32 bytes, and MissingNode if the stored tree is damaged.
     """
     for key in changes:
         if len(key) != HASH_BYTES:
@@ -111,7 +110,7 @@ def update(nodes: Nodes, changes: Mapping[bytes, bytes | None]) -> bytes:
 
 
 class _Batch:
-    """One set of changes on its way down the stored tree, as keys in ascending order."""
+    """Applies a set of changes, sorted by key, to the stored tree in one recursive pass."""
 
     def __init__(self, nodes: Nodes, value_hashes: Mapping[bytes, bytes | None]) -> None:
         self.nodes = nodes
@@ -120,10 +119,10 @@ class _Batch:
         self.value_hashes = value_hashes
 
     def change(self, depth: int, path: int, low: int, high: int, *, stored: bool = False) -> _Subtree:
-        """Apply the changes low..high to the subtree at (depth, path) and return what became of it.
+        """Apply the changes with index `low <= i < high` to the subtree at (depth, path), and return the result.
 
-        Whatever is stored at (depth, path) itself is left to the caller unless the result is an inner node.
-        `stored`: whether the node above says that there is something.
+        Unless the result is an inner node, the caller must update what is stored at (depth, path) itself.
+        `stored` means that the parent node shows this subtree as non-empty.
         """
         node = _require(self.nodes, depth, path) if stored else _load(self.nodes, depth, path)
         if node is None or node[:1] == LEAF_PREFIX:
@@ -143,7 +142,7 @@ class _Batch:
         return self._collapse(depth, path, (old_left, left), (old_right, right))
 
     def _join(self, depth: int, path: int, left: _Subtree, right: _Subtree) -> _Subtree:
-        """Store an inner node and those of its children that have come to rest as leaves."""
+        """Store an inner node, and any of its children that are leaves, whose position is now final."""
         if left.leaf is not None:
             self.nodes.put(node_key(depth + 1, path), LEAF_PREFIX + left.leaf)
         if right.leaf is not None:
@@ -155,7 +154,7 @@ class _Batch:
     def _collapse(
         self, depth: int, path: int, left: tuple[bytes, _Subtree], right: tuple[bytes, _Subtree]
     ) -> _Subtree:
-        """Settle an inner node of which a side is empty now; each side comes with its hash before."""
+        """Resolve an inner node that now has an empty side. Each side is given as (old hash, new subtree)."""
         rest = _EMPTY_SUBTREE
         for (old, side), at in ((left, path), (right, path | _BIT[depth])):
             if side.hash == EMPTY:
@@ -164,21 +163,21 @@ class _Batch:
                 continue
             rest = self._settled(depth + 1, at, side)
             if rest.leaf is not None and old != EMPTY:
-                # A leaf that is alone moves up until it has company.
+                # A leaf without a sibling moves up until it has one.
                 self.nodes.delete(node_key(depth + 1, at))
         if rest.leaf is not None or rest.hash == EMPTY:
             return rest
         return self._join(depth, path, left[1], right[1])
 
     def _settled(self, depth: int, path: int, side: _Subtree) -> _Subtree:
-        """Return `side` with its leaf, which an untouched subtree has only in the store."""
+        """Return `side` with its leaf filled in from the store, if it is an unchanged single leaf."""
         if side.leaf is not None:
             return side
         node = _require(self.nodes, depth, path)
         return _Subtree(side.hash, node[1:] if node[:1] == LEAF_PREFIX else None)
 
     def _rebuild(self, depth: int, path: int, low: int, high: int, old_leaf: bytes | None) -> _Subtree:
-        """Apply changes to a subtree that is empty or a single leaf: make it anew."""
+        """Apply changes to a subtree that is empty or a single leaf, by building it from scratch."""
         entries = {}
         if old_leaf is not None:
             entries[old_leaf[:HASH_BYTES]] = old_leaf
@@ -193,7 +192,7 @@ class _Batch:
         return self._build(depth, path, leaves, numbers)
 
     def _build(self, depth: int, path: int, leaves: list[bytes], numbers: list[int]) -> _Subtree:
-        """Store a subtree of which nothing is stored yet; leaves in ascending order."""
+        """Build and store a new subtree from leaves in ascending order."""
         if not leaves:
             return _EMPTY_SUBTREE
         if len(leaves) == 1:
@@ -207,10 +206,10 @@ class _Batch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SparseProof:
-    """What stands where a key belongs: the siblings from there up, and the leaf found, if any.
+    """A sparse Merkle proof that a key has a certain value, or is absent.
 
-    `siblings`: hashes, from the deepest to the root's child; their number is the depth of the place.
-    `terminal`: (key, value hash) of the leaf there, None when the subtree is empty.
+    `siblings` are the hashes along the key's path, deepest first. `terminal` is the (key, value hash) of the
+    leaf where that path ends, or None if it ends in an empty subtree.
     """
 
     siblings: tuple[bytes, ...]
@@ -222,7 +221,7 @@ class SparseProof:
 
     @classmethod
     def decode(cls, data: bytes) -> SparseProof:
-        """Read what `encode` wrote; DecodeError on anything else."""
+        """Decode a proof. Raises DecodeError if it is malformed."""
         packed, terminal = as_array(unpack(data, max_bytes=MAX_PROOF_BYTES), "sparse proof", 2)
         siblings = split_fixed(
             as_bytes(packed, "sparse proof siblings"), "siblings", size=HASH_BYTES, max_items=KEY_BITS
@@ -234,9 +233,9 @@ class SparseProof:
 
 
 def prove(nodes: Nodes, key: bytes) -> SparseProof:
-    """Return the proof of what the tree holds under `key` (32 bytes): membership or absence.
+    """Return a proof of membership or absence for `key`.
 
-    ValueError when the key is not 32 bytes; MissingNode when the stored tree is damaged.
+    Raises ValueError if the key is not 32 bytes, and MissingNode if the stored tree is damaged.
     """
     if len(key) != HASH_BYTES:
         raise ValueError(f"sparse tree key: expected {HASH_BYTES} bytes, got {len(key)}")
@@ -259,11 +258,11 @@ def prove(nodes: Nodes, key: bytes) -> SparseProof:
 
 
 def _check_path(root: bytes, key: bytes, proof: SparseProof) -> None:
-    """Raise ProofError unless the proof's place is on the path of `key` and leads to `root`."""
+    """Raise ProofError unless hashing the proof along the path of `key` gives `root`."""
     depth = len(proof.siblings)
     if depth > KEY_BITS:
         raise ProofError("sparse proof depth", expected=f"at most {KEY_BITS}", got=depth)
-    # Sizes matter for more than form: a leaf cut elsewhere would be hashed alike under another key.
+    # Without this check, the same leaf bytes could be split into a different key and value hash.
     sizes = {len(part) for part in (key, *proof.siblings, *(proof.terminal or ()))}
     if sizes != {HASH_BYTES}:
         raise ProofError("sparse proof", expected=f"parts of {HASH_BYTES} bytes", got=sorted(sizes))
@@ -277,7 +276,7 @@ def _check_path(root: bytes, key: bytes, proof: SparseProof) -> None:
 
 
 def check_membership(root: bytes, key: bytes, value: bytes, proof: SparseProof) -> None:
-    """Raise ProofError unless the tree under `root` holds exactly `value` under `key`."""
+    """Raise ProofError unless the tree under `root` maps `key` to exactly `value`."""
     leaf = (key, sha256(value))
     if proof.terminal != leaf:
         got = "an empty place" if proof.terminal is None else f"the leaf of {proof.terminal[0].hex()}"
@@ -286,9 +285,9 @@ def check_membership(root: bytes, key: bytes, value: bytes, proof: SparseProof) 
 
 
 def check_absence(root: bytes, key: bytes, proof: SparseProof) -> None:
-    """Raise ProofError unless the tree under `root` holds nothing under `key`.
+    """Raise ProofError unless `key` is absent from the tree under `root`.
 
-    The place where the key belongs is empty, or taken by the only leaf with the same leading bits.
+    The key's path must end in an empty subtree, or in the leaf of another key with the same leading bits.
     """
     _check_path(root, key, proof)
     if proof.terminal is None:

@@ -1,1 +1,1 @@
-"""Keys at rest: ledger keys, keys of viewers, and the identity of the node."""
+"""Storage of private keys (ledger keys, view keys and the node key), and encryption of private images."""

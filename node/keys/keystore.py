@@ -1,8 +1,8 @@
-"""Key files: one private key each, its kind and public key in readable lines above the PEM block.
+"""The format of key files, and the keystore: the folder of ledger keys at `<data-dir>/keys/<name>.pem`.
 
-Owns the folder of ledger keys (`<data-dir>/keys/<name>.pem`) and the form of every key file. A key file says
-what it is for, and a node's identity key is never taken for a ledger key, nor the other way round. Asking
-people for passphrases belongs to the caller, which hands in a function.
+Each file has one private key in PEM form, preceded by two readable lines with its kind and public key. The
+kind prevents a node key from being used as a ledger key, or the reverse. This module never prompts for a
+passphrase; the caller passes a function that supplies it.
 
     Facechain-Key: ledger
     Facechain-Public: 6f1c…
@@ -27,17 +27,17 @@ from .private_files import create_private_file, make_private_directory, read_pri
 SUFFIX: Final = ".pem"
 MAX_FILE_BYTES: Final = 8_192
 SHOWN_CHARACTERS: Final = 80
-"""Of a line that is not as it should be."""
+"""Most characters of an invalid name or line that an error message quotes."""
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 Ask: TypeAlias = Callable[[str], bytes]
-"""Return the passphrase of the key that is named."""
+"""A callback that returns the passphrase for the key with the given name."""
 
 AnyKey = TypeVar("AnyKey", LedgerKey, NodeKey)
 
 
 class KeyKind(StrEnum):
-    """What a key is for; written into its file."""
+    """Whether a key signs for the ledger or identifies a node. The kind is recorded in the key's file."""
 
     LEDGER = "ledger"
     NODE = "node"
@@ -62,7 +62,7 @@ class KeystoreError(Exception):
         self.advice = advice
 
     def diagnostics(self) -> str:
-        """Return one line."""
+        """Return the problem and the advice as one line."""
         line = (
             self.what if self.expected is None else f"{self.what}: expected {self.expected}, got {self.got}"
         )
@@ -73,20 +73,20 @@ class KeystoreError(Exception):
 
 
 class KeyNotFound(KeystoreError):
-    """No key has this name."""
+    """The requested key file does not exist."""
 
 
 class KeyFileInvalid(KeystoreError):
-    """The name or the file is not what it should be."""
+    """A key's name or the content of its file is invalid."""
 
 
 class KeyRefused(KeystoreError):
-    """The key is there, but may not be used so: wrong passphrase, wrong kind, a name that is taken."""
+    """A key operation was refused: the passphrase or the kind of key is wrong, or the name is already taken."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyInfo:
-    """What a key file says without its passphrase."""
+    """The facts about a key file that can be read without its passphrase."""
 
     name: str
     path: Path
@@ -97,7 +97,7 @@ class KeyInfo:
 
 
 def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | None) -> None:
-    """Create a key file of mode 0600; KeyRefused when `path` is taken."""
+    """Create a key file with mode 0600. Raises KeyRefused if `path` already exists."""
     text = (
         f"Facechain-Key: {_KINDS[type(key)]}\n"
         f"Facechain-Public: {key.public.hex()}\n"
@@ -107,17 +107,17 @@ def write_key_file(path: Path, key: LedgerKey | NodeKey, passphrase: bytes | Non
 
 
 def inspect_key_file(path: Path) -> KeyInfo:
-    """Read the lines above a key; raises KeyNotFound, KeyFileInvalid or TooOpen."""
+    """Read a key file's kind and public key without decrypting it. Raises KeyNotFound, KeyFileInvalid or TooOpen."""
     return _inspect(path, _read(path))
 
 
 def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
-    """Open a key file of the kind of `key_type`, asking for the passphrase when it has one.
+    """Load a private key of type `key_type`, calling `ask` for the passphrase if the file is encrypted.
 
     Raises:
-        KeyNotFound, KeyFileInvalid: nothing there, or no key file.
-        KeyRefused: a key of another kind, or a wrong passphrase.
-        TooOpen: others may read the file.
+        KeyNotFound, KeyFileInvalid: the file is missing, or is not a valid key file.
+        KeyRefused: the key is of another kind, or the passphrase is wrong.
+        TooOpen: other users can access the file.
     """
     text = _read(path)
     info = _inspect(path, text)
@@ -137,11 +137,11 @@ class Keystore:
     """The ledger keys in one folder, by name."""
 
     def __init__(self, folder: Path) -> None:
-        """Look at `folder` when asked, not before."""
+        """Use `folder`, which is neither read nor created until it is needed."""
         self.folder = folder
 
     def path(self, name: str) -> Path:
-        """Return where the key `name` lives; KeyFileInvalid for a name that cannot be one."""
+        """Return the path of the file for key `name`. Raises KeyFileInvalid if the name is not allowed."""
         if not NAME.fullmatch(name) or name.endswith(SUFFIX):
             raise KeyFileInvalid(
                 f"{name[:SHOWN_CHARACTERS]!r} is not a valid key name",
@@ -150,18 +150,18 @@ class Keystore:
         return self.folder / f"{name}{SUFFIX}"
 
     def new(self, name: str, passphrase: bytes | None) -> KeyInfo:
-        """Make a key; KeyRefused when the name is taken."""
+        """Generate and store a new ledger key. Raises KeyRefused if the name is taken."""
         return self.add(name, LedgerKey(Ed25519PrivateKey.generate()), passphrase)
 
     def add(self, name: str, key: LedgerKey, passphrase: bytes | None) -> KeyInfo:
-        """Keep a key under a new name; KeyRefused when it is taken."""
+        """Store an existing key under a new name. Raises KeyRefused if the name is taken."""
         path = self.path(name)
         make_private_directory(self.folder)
         write_key_file(path, key, passphrase)
         return inspect_key_file(path)
 
     def check_free(self, name: str) -> None:
-        """Raise KeyRefused when the name is taken, before anybody is asked for a passphrase."""
+        """Raise KeyRefused if the name is taken. Call this before prompting the user for a passphrase."""
         if self.path(name).exists():
             raise _taken(self.path(name))
 
@@ -173,23 +173,23 @@ class Keystore:
         return tuple(sorted(file.stem for file in files if NAME.fullmatch(file.stem)))
 
     def info(self, name: str) -> KeyInfo:
-        """Return what is known of a key without its passphrase."""
+        """Return a key's kind, public key and path, without needing its passphrase."""
         return inspect_key_file(self.path(name))
 
     def open(self, name: str, ask: Ask) -> LedgerKey:
-        """Return the private key; see `read_key_file`."""
+        """Load the private key `name`. Raises the errors of `read_key_file`."""
         return read_key_file(self.path(name), LedgerKey, ask)
 
     def export(self, name: str, target: Path) -> None:
-        """Copy the key file as it is, under its present passphrase; KeyRefused when `target` is taken."""
+        """Copy a key file unchanged, keeping its passphrase. Raises KeyRefused if `target` exists."""
         content = _read(self.path(name))
         _create(target, content.encode())
 
     def import_file(self, name: str, source: Path, *, ask: Ask, passphrase: Ask | None) -> KeyInfo:
-        """Take in a key file of this or another program (PKCS#8 PEM, Ed25519).
+        """Import an Ed25519 key in PKCS#8 PEM form, written by facechain or by another program.
 
-        An encrypted key keeps its passphrase. `passphrase` is asked for one for a key that comes without;
-        None stores that key as it came.
+        An encrypted key keeps its passphrase, which `ask` supplies. For an unencrypted key, `passphrase`
+        supplies a new one; if it is None, the key is stored unencrypted.
         """
         self.check_free(name)
         text = _read(source)
@@ -255,7 +255,7 @@ def _inspect(path: Path, text: str) -> KeyInfo:
 
 
 def _public(text: str) -> bytes:
-    """Read a public key; ValueError when it is none. Blanks, which `fromhex` skips, would make it shorter."""
+    """Parse a hex public key or raise ValueError. Both lengths are checked, because `fromhex` skips spaces."""
     public = bytes.fromhex(text)
     if len(text) != 2 * PUBLIC_KEY_BYTES or len(public) != PUBLIC_KEY_BYTES:
         raise ValueError(f"expected {2 * PUBLIC_KEY_BYTES} hex digits, got {text[:SHOWN_CHARACTERS]!r}")

@@ -1,7 +1,7 @@
-"""The node's own identity key.
+"""The key that identifies a node to its peers, stored as `node-key.pem` in the data directory.
 
-Owns its file, `node-key.pem` in the data directory. The key is made at the first start and is not
-encrypted: a node must be able to start by itself, and the key signs handshakes only.
+It is created on first start. It is not encrypted, because a node must be able to start unattended and the key
+signs only handshakes.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ NODE_KEY_FILE = "node-key.pem"
 
 
 def open_node_key(data_dir: Path) -> NodeKey:
-    """Return the node's identity key; makes one when there is none.
+    """Load the node's identity key, creating it if it does not exist.
 
     Raises:
         KeyRefused, KeyFileInvalid, TooOpen: the file cannot be used.

@@ -1,8 +1,8 @@
-"""Private keys (Ed25519, X25519) as PKCS#8 in PEM, with or without a passphrase.
+"""Encodes and decodes Ed25519 and X25519 private keys as PKCS#8 PEM, with or without a passphrase.
 
-Owns the byte form of a private key at rest. Encryption is PBES2 (RFC 8018) with scrypt and AES-256-CBC: the
-library's own writer stretches a passphrase with 2,048 rounds of PBKDF2 only, which a single graphics card
-undoes at millions of guesses a second. Readers other than this one (OpenSSL among them) understand it.
+Encryption uses PBES2 (RFC 8018) with scrypt and AES-256-CBC, which OpenSSL can also read. It is implemented
+here because the `cryptography` package writes only 2,048 rounds of PBKDF2, against which one GPU can try
+millions of passphrases a second.
 """
 
 import base64
@@ -19,12 +19,12 @@ from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 SCRYPT_N: Final = 2**14
 SCRYPT_R: Final = 8
 SCRYPT_P: Final = 5
-"""Cost of one guess: 16 MiB and about 0.2 s. More memory would pass the 32 MiB that OpenSSL reads by default."""
+"""With these scrypt costs, one guess takes 16 MiB and about 0.2 s. More would exceed OpenSSL's 32 MiB limit."""
 
 SALT_BYTES: Final = 16
 CIPHER_KEY_BYTES: Final = 32
 MAX_PASSPHRASE_BYTES: Final = 1_023
-"""The longest that the library's reader takes."""
+"""The longest passphrase that the `cryptography` package accepts when loading a key."""
 
 PLAIN_LABEL: Final = "PRIVATE KEY"
 ENCRYPTED_LABEL: Final = "ENCRYPTED PRIVATE KEY"
@@ -37,15 +37,15 @@ _AES_256_CBC: Final = bytes.fromhex("60864801650304012a")
 
 
 class WrongPassphrase(Exception):
-    """The passphrase does not open the key."""
+    """The passphrase does not decrypt the key."""
 
 
 class NotPkcs8(Exception):
-    """The text is no PEM of a private key of the wanted type; the message says what was wrong."""
+    """The text is not a PEM private key of the required type. The message says what is wrong with it."""
 
 
 def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | None) -> str:
-    """Return `key` as PEM text, encrypted when there is a passphrase (1 to 1,023 bytes; ValueError)."""
+    """Return `key` as PEM text, encrypted if a passphrase is given. Raises ValueError unless it is 1 to 1,023 bytes."""
     plain = key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -57,11 +57,11 @@ def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | No
 
 
 def decode_pem(text: str, passphrase: bytes | None) -> Ed25519PrivateKey:
-    """Read an Ed25519 key from PEM text; text before the PEM block is ignored.
+    """Read an Ed25519 key from PEM text. Text before the PEM block is ignored.
 
     Raises:
-        WrongPassphrase: the key is encrypted, and not with this passphrase.
-        NotPkcs8: anything else.
+        WrongPassphrase: the key is encrypted with a different passphrase.
+        NotPkcs8: the text is damaged or contains another type of key.
     """
     key = _load(text, passphrase)
     if not isinstance(key, Ed25519PrivateKey):
@@ -70,7 +70,7 @@ def decode_pem(text: str, passphrase: bytes | None) -> Ed25519PrivateKey:
 
 
 def decode_view_pem(text: str, passphrase: bytes | None) -> X25519PrivateKey:
-    """Read an X25519 key; raises as `decode_pem`."""
+    """Read an X25519 key from PEM text. Raises the same errors as `decode_pem`."""
     key = _load(text, passphrase)
     if not isinstance(key, X25519PrivateKey):
         raise NotPkcs8(f"a key of another type: {type(key).__name__}")
@@ -85,17 +85,17 @@ def _load(text: str, passphrase: bytes | None) -> object:
         if encrypted and _decodes(text):
             raise WrongPassphrase from error
         raise NotPkcs8("damaged or cut short") from error
-    except Exception as error:  # the library's own classes for what it does not support
+    except Exception as error:  # the library has its own errors for unsupported keys
         raise NotPkcs8(f"not readable: {type(error).__name__}") from error
 
 
 def is_encrypted(text: str) -> bool:
-    """Tell whether the PEM block in `text` needs a passphrase; NotPkcs8 when there is none."""
+    """Return whether the PEM key in `text` needs a passphrase. Raises NotPkcs8 if there is no key."""
     return pem_block(text).startswith(f"-----BEGIN {ENCRYPTED_LABEL}-----")
 
 
 def pem_block(text: str) -> str:
-    """Return the one PKCS#8 block in `text`; NotPkcs8 when there is none."""
+    """Extract the PKCS#8 PEM block from `text`. Raises NotPkcs8 if it is missing or truncated."""
     for label in (ENCRYPTED_LABEL, PLAIN_LABEL):
         begin, end = f"-----BEGIN {label}-----", f"-----END {label}-----"
         _, found, rest = text.partition(begin)
@@ -108,7 +108,7 @@ def pem_block(text: str) -> str:
 
 
 def _decodes(text: str) -> bool:
-    """Tell whether the block is whole: base64 that holds one DER sequence of the length it states."""
+    """Return whether the PEM block is intact: valid base64 of one DER sequence with the correct length."""
     lines = pem_block(text).split("\n")
     try:
         der = base64.b64decode("".join(line.strip() for line in lines[1:-2]), validate=True)

@@ -1,6 +1,7 @@
-"""Files that only their owner may read: made whole or not at all, and never open to others in between.
+"""Creates and reads files that only their owner may access, such as key files.
 
-Owns creation without overwriting and the check of modes on reading. What the files hold is the caller's.
+A file is created atomically with mode 0600 and never overwrites another. Reading fails if other users have
+access.
 """
 
 import os
@@ -16,17 +17,17 @@ OPEN_TO_OTHERS: Final = 0o077
 
 
 class TooOpen(Exception):
-    """A private file or folder that others may use."""
+    """A file or folder that must be private has permissions that give other users access."""
 
     def __init__(self, path: Path, mode: int, wanted: int) -> None:
-        """Say the mode that was found and the command that mends it."""
+        """Record the actual `mode` of `path` and the `wanted` one."""
         super().__init__(path, mode, wanted)
         self.path = path
         self.mode = mode
         self.wanted = wanted
 
     def diagnostics(self) -> str:
-        """Return one line: expected, got and the command to run."""
+        """Return a one-line message with the `chmod` command that fixes the problem."""
         return (
             f"{self.path} is accessible to other users (mode {self.mode:04o}); run: chmod {self.wanted:o} "
             f"{self.path}"
@@ -37,19 +38,19 @@ class TooOpen(Exception):
 
 
 def make_private_directory(path: Path) -> None:
-    """Create `path` with mode 0700, and its parents as usual; TooOpen when it is there and others may enter."""
+    """Create a folder with mode 0700, and any parents. Raises TooOpen if it exists and others have access."""
     path.parent.mkdir(parents=True, exist_ok=True)
     path.mkdir(mode=DIRECTORY_MODE, exist_ok=True)
     _check_mode(path, path.stat().st_mode, DIRECTORY_MODE)
 
 
 def create_private_file(path: Path, content: bytes) -> None:
-    """Write a new file of mode 0600 durably; FileExistsError when `path` is taken, which stays as it is."""
+    """Durably write a new file with mode 0600. Raises FileExistsError instead of overwriting `path`."""
     write_file(path, content, mode=FILE_MODE, durability=Durability.NAME, replace=False)
 
 
 def read_private_file(path: Path, *, max_bytes: int) -> bytes:
-    """Return at most `max_bytes` + 1 bytes of a file; TooOpen when others may read or write it."""
+    """Read up to `max_bytes` + 1 bytes, so that a longer file is detectable. Raises TooOpen if others have access."""
     with path.open("rb") as file:
         _check_mode(path, os.fstat(file.fileno()).st_mode, FILE_MODE)
         return file.read(max_bytes + 1)

@@ -1,9 +1,9 @@
-"""Encrypted image files of private batches: their bytes, and the key of a batch.
+"""Encrypts and decrypts the image files of private batches, and derives each batch's content key.
 
-Owns the format, and knows neither records nor nodes. A file is sealed with C2SP's agead (ChaCha20-Poly1305 in chunks of 64 KiB):
-a chunk that was changed, moved, left out or added does not open. The nonce is a keyed hash of the image, so the same image
-under the same key gives the same bytes: a submission that broke off goes on with the files that it registered, and no nonce
-serves two images.
+In this module, *sealed* means encrypted. Files use the chunked scheme of age (C2SP): ChaCha20-Poly1305 in
+chunks of 64 KiB, so decryption fails if a chunk is changed, moved, removed or added. The nonce is a keyed
+hash of the image, which makes encryption deterministic. An interrupted submission can therefore recreate the
+files that it registered, and no two images share a nonce.
 
 Source: ``docs/private.md``, section "The format".
 """
@@ -33,7 +33,7 @@ _NO_NETWORK: Final = bytes(32)
 
 
 class SealedFileInvalid(Exception):
-    """The bytes are no sealed image, or not one that this key opens."""
+    """The data is not an encrypted image, or cannot be decrypted with this key."""
 
     def __init__(self, *, expected: str, got: str) -> None:
         self.expected = expected
@@ -42,26 +42,27 @@ class SealedFileInvalid(Exception):
 
 
 def is_sealed(data: bytes) -> bool:
-    """Tell whether bytes claim to be a sealed image, of whichever version."""
+    """Return whether the data starts with the magic bytes of an encrypted image, of any format version."""
     return data.startswith(MAGIC)
 
 
 def sealed_size(size_bytes: int) -> int:
-    """Return how large an image of this size is once it is sealed."""
+    """Return the size of the encrypted file for an image of `size_bytes`."""
     return _HEAD_BYTES + size_bytes + TAG_BYTES * max(1, -(-size_bytes // CHUNK_BYTES))
 
 
 def content_key(author: LedgerKey, manifest_hash: bytes) -> bytes:
-    """Return the key of the batch with this manifest hash; its author can always make it again.
+    """Derive the key that encrypts the batch with this manifest hash. Its author can derive it again at any time.
 
-    It follows from a signature that is never shown to anybody. Nothing about the author's key follows from it.
+    The key comes from a deterministic signature that is never published, and reveals nothing about the
+    author's private key.
     """
     secret = author.sign(Purpose.VIEW_KEY, _NO_NETWORK, manifest_hash)
     return _derive(secret, salt=None, info=b"facechain/content-key/v1")
 
 
 def seal(image: bytes, key: bytes) -> bytes:
-    """Return the sealed file of an image."""
+    """Encrypt an image file with its batch's content key."""
     nonce_key = _derive(key, salt=None, info=b"facechain/sealed-nonce/v1")
     nonce = hmac.digest(nonce_key, image, "sha256")[:NONCE_BYTES]
     cipher = _cipher(key, nonce)
@@ -76,10 +77,10 @@ def seal(image: bytes, key: bytes) -> bytes:
 
 
 def unseal(data: bytes, key: bytes) -> bytes:
-    """Return the image in a sealed file.
+    """Decrypt an encrypted image file.
 
     Raises:
-        SealedFileInvalid: another format or version, another key, or not the bytes that were sealed.
+        SealedFileInvalid: the format or version is unknown, the key is wrong, or the data was modified.
     """
     if not is_sealed(data):
         raise SealedFileInvalid(expected="an encrypted image", got="other bytes")

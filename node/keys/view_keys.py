@@ -1,7 +1,7 @@
-"""Keys of viewers: an X25519 key at rest, and content keys wrapped for it (HPKE, RFC 9180).
+"""View keys: the X25519 keys with which viewers receive the content keys of private batches.
 
-Owns the file form of a viewer's key and the bytes of `wrapped key` in a view grant. What a content key opens, and how
-images are encrypted with it, is not here.
+This module stores a view key in a file, and encrypts (*wraps*) a content key to it with HPKE (RFC 9180) for a
+view grant. The images themselves are encrypted in :mod:`.sealed_files`.
 
 Source: ``docs/protocol.md``, section "Payloads".
 """
@@ -23,37 +23,37 @@ from .private_files import create_private_file, read_private_file
 
 CONTENT_KEY_BYTES: Final = 32
 WRAPPED_BYTES: Final = 80
-"""Encapsulated key 32, ciphertext 32, tag 16."""
+"""Size of an HPKE-wrapped content key: 32 bytes of encapsulated key, 32 of ciphertext and 16 of tag."""
 
 MAX_FILE_BYTES: Final = 4_096
 _INFO_TAG: Final = b"facechain/view-key/v1"
 _SUITE: Final = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.CHACHA20_POLY1305)
 
 Ask = Callable[[str], bytes]
-"""Returns the passphrase of the named file."""
+"""A callback that returns the passphrase for the key file with the given name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grant:
-    """Which batch a content key belongs to, and for whom it is wrapped; the wrapping is bound to all of it."""
+    """The network, batch and viewer to which a wrapped content key is cryptographically bound."""
 
     network_id: bytes
     batch: bytes
-    """Statement id."""
+    """Statement id of the batch."""
     viewer: bytes
-    """Ledger key."""
+    """The viewer's public ledger key."""
 
     @property
     def info(self) -> bytes:
-        """The context of the encryption."""
+        """The HPKE `info` string, which binds the ciphertext to this network, batch and viewer."""
         return _INFO_TAG + self.network_id + self.batch + self.viewer
 
 
 class WrappedKeyInvalid(Exception):
-    """The wrapped key was not made for this viewer's key, batch and network, or was changed."""
+    """A wrapped content key was made for another view key, batch or network, or was modified."""
 
     def diagnostics(self) -> str:
-        """Return one line."""
+        """Return a one-line explanation with advice for the user."""
         return (
             "cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; "
             "check that the view key is the one whose public part is on the chain"
@@ -61,12 +61,12 @@ class WrappedKeyInvalid(Exception):
 
 
 def public_bytes(key: X25519PrivateKey) -> bytes:
-    """Return the 32 bytes that a role grant names as encryption key."""
+    """Return the 32-byte public half of a view key, which a viewer's role grant puts on the chain."""
     return key.public_key().public_bytes_raw()
 
 
 def write_view_key(path: Path, key: X25519PrivateKey, passphrase: bytes | None) -> None:
-    """Create a file of mode 0600; KeyRefused when `path` is taken."""
+    """Write a view key to a new file with mode 0600. Raises KeyRefused if `path` already exists."""
     try:
         create_private_file(path, pkcs8.encode_pem(key, passphrase).encode())
     except FileExistsError as error:
@@ -74,10 +74,12 @@ def write_view_key(path: Path, key: X25519PrivateKey, passphrase: bytes | None) 
 
 
 def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
-    """Open a viewer's key.
+    """Load a viewer's private X25519 key, calling `ask` for the passphrase if the file is encrypted.
 
     Raises:
-        KeyFileInvalid: no key file. KeyRefused: a wrong passphrase. TooOpen: others may read the file.
+        KeyFileInvalid: the file is not a view key.
+        KeyRefused: the passphrase is wrong.
+        TooOpen: other users can access the file.
     """
     data = read_private_file(path, max_bytes=MAX_FILE_BYTES)
     text = data.decode("utf-8", errors="replace")
@@ -91,12 +93,12 @@ def read_view_key(path: Path, ask: Ask) -> X25519PrivateKey:
 
 
 def wrap(content_key: bytes, encryption_key: bytes, grant: Grant) -> bytes:
-    """Encrypt a content key (32 bytes) to a viewer's encryption key (32 bytes); ValueError for a weak one."""
+    """Encrypt a 32-byte content key to a viewer's public X25519 key. Raises ValueError if that key is weak."""
     return _SUITE.encrypt(content_key, X25519PublicKey.from_public_bytes(encryption_key), grant.info)
 
 
 def unwrap(wrapped: bytes, key: X25519PrivateKey, grant: Grant) -> bytes:
-    """Return the content key; WrappedKeyInvalid when it is not for this key and grant."""
+    """Decrypt a wrapped content key. Raises WrappedKeyInvalid if it was not made for this key and grant."""
     if len(wrapped) != WRAPPED_BYTES:
         raise WrappedKeyInvalid
     try:

@@ -1,6 +1,6 @@
-"""What can search for nonces: the names that the setting `mining_backend` takes, and what each needs.
+"""The nonce search backends that the `mining_backend` setting can select, and how to load each one.
 
-Imports the standard library only, since the mining processes use it.
+This module imports only the standard library, so that worker processes start quickly.
 """
 
 from __future__ import annotations
@@ -16,41 +16,41 @@ from typing import Final
 from .search import search
 
 Search = Callable[[bytes, int, int, int], int | None]
-"""As `search.search`: prefix, target, first nonce and how many."""
+"""A nonce search function with the signature of `search.search`: (prefix, target, first nonce, count)."""
 
 
 class Backend(StrEnum):
-    """What searches for nonces."""
+    """An implementation of the nonce search."""
 
     AUTO = "auto"
-    """The fastest that is installed for the processor: a producer's graphics card has other work."""
+    """The fastest installed CPU backend. It never picks the GPU, which a producer needs for other work."""
     HASHLIB = "hashlib"
-    """A loop over Python's own SHA-256."""
+    """A Python loop over `hashlib.sha256`."""
     COMPILED = "compiled"
-    """Machine code for this processor; needs the extra `mining`."""
+    """Machine code generated for this CPU. Needs the `mining` extra."""
     CUDA = "cuda"
-    """An NVIDIA graphics card; needs the extra `producer`."""
+    """A kernel on an NVIDIA GPU. Needs the `producer` extra."""
 
 
 COMPILERS: Final[Mapping[Backend, str]] = MappingProxyType(
     {Backend.COMPILED: "llvmlite", Backend.CUDA: "triton"}
 )
-"""The package that each backend is compiled with."""
+"""The compiler package that each compiled backend needs."""
 
 
 def named(setting: str) -> Backend:
-    """Return what a setting means; `numba` was the name of compiled code before there was any."""
+    """Return the backend for a `mining_backend` value. `numba` is accepted as an old name for `compiled`."""
     return Backend.COMPILED if setting == "numba" else Backend(setting)
 
 
 def compiler_folder(backend: Backend = Backend.COMPILED) -> Path | None:
-    """Return the folder from which a backend's compiler is imported, None when it is not installed."""
+    """Return the folder from which a backend's compiler package is imported, or None if it is not installed."""
     found = find_spec(COMPILERS[backend])
     return None if found is None or found.origin is None else Path(found.origin).parents[1]
 
 
 def has_graphics_card() -> bool:
-    """Tell whether NVIDIA's driver finds a card."""
+    """Return whether the NVIDIA driver is installed and finds a GPU."""
     try:
         driver = ctypes.CDLL("libcuda.so.1")
     except OSError:
@@ -60,10 +60,10 @@ def has_graphics_card() -> bool:
 
 
 def chosen(backend: Backend) -> Backend:
-    """Return what a backend comes down to on this machine.
+    """Resolve `auto` to a concrete backend, and check that any other backend's compiler is installed.
 
     Raises:
-        ModuleNotFoundError: the compiler of the backend that was asked for is not installed.
+        ModuleNotFoundError: the requested backend's compiler is not installed.
     """
     if backend is Backend.AUTO:
         return Backend.HASHLIB if compiler_folder() is None else Backend.COMPILED
@@ -74,7 +74,7 @@ def chosen(backend: Backend) -> Backend:
 
 
 def open_search(backend: Backend) -> Search:
-    """Return the search of a backend; compiling it takes a moment. Raises whatever keeps it from working."""
+    """Return a backend's search function, compiling it if necessary. Errors from the compiler propagate."""
     found = chosen(backend)
     if found is Backend.COMPILED:
         from .compiled import CompiledSearch  # noqa: PLC0415 - its compiler is an extra

@@ -1,6 +1,7 @@
-"""The search in machine code, made by LLVM for the processor at hand (extra `mining`).
+"""The nonce search as machine code that LLVM generates for this CPU (needs the `mining` extra).
 
-Owns the choice among the forms of `sha256_code`. The interpreter's lock is free while it searches.
+This module picks the best variant from :mod:`.sha256_code`, compiles it and calls it through ctypes, which
+releases the GIL during the search.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _PREFIX: Final = struct.Struct(f">{PREFIX_BYTES // 4}I")
 
 
 def best_form(triple: str, features: Mapping[str, bool]) -> Form:
-    """Return the fastest form for a processor, by the names that LLVM has for what it can do."""
+    """Return the fastest SHA-256 variant for a CPU, given its LLVM target triple and feature flags."""
     if triple.startswith("x86_64") and features.get("sha") and features.get("ssse3"):
         return x86_form()
     if triple.startswith(("aarch64", "arm64")) and features.get("sha2"):
@@ -39,11 +40,11 @@ class CompiledSearch(FirstWordSearch):
     """Searches for nonces with machine code that LLVM compiles for this processor."""
 
     def __init__(self, form: Form | None = None) -> None:
-        """Compile, which takes a third of a second; by default the form that is best here.
+        """Compile `form`, by default the fastest variant for this CPU. This takes about a third of a second.
 
         Raises:
-            RuntimeError: LLVM cannot make code for this processor.
-            CodeIsWrong: what it made finds other nonces than `hashlib`.
+            RuntimeError: LLVM cannot generate code for this CPU.
+            CodeIsWrong: the generated code finds different nonces than `hashlib`.
         """
         llvm.initialize_native_target()
         llvm.initialize_native_asmprinter()
@@ -59,14 +60,13 @@ class CompiledSearch(FirstWordSearch):
         self.check()
 
     def words(self, prefix: bytes) -> Sequence[int]:
-        """See :class:`FirstWordSearch`."""
+        """Return the same SHA-256 midstate and header tail as `words_of`, computed by the faster compiled code."""
         found, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
         for start in range(0, TAIL // 4, 16):
             self._advance(state, _BLOCK(*found[start : start + 16]))
         return *state, *found[TAIL // 4 :]
 
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
-        """See :class:`FirstWordSearch`."""
         state, tail = _STATE(*words[:8]), _TAIL(*words[8:])
         return int(self._function(state, tail, high, low, count, limit))
 

@@ -1,9 +1,11 @@
-"""The loop that turns templates into sealed blocks.
+"""The mining loop, which turns block templates into signed blocks and decides when to mine and when to wait.
 
-Owns when to mine and when to wait: an idle network burns nothing until its heartbeat is due, a new tip ends
-the search at once, a key that may not seal waits, and producers start one after the other (`turn`). One that
-seals alone hands easy blocks over a few at a time. Chain, clock and search are handed in, so that it knows
-neither store nor network.
+With an empty mempool, the miner sleeps until an empty *heartbeat* block is due. It also waits while its key
+may not sign blocks, while the clock is wrong, and for its turn among the producers (:mod:`.turn`). A new tip
+cancels the search at once. A sole producer submits full, easy blocks several at a time.
+
+The chain, the clock and the nonce search are passed in as interfaces, so this module depends on neither the
+store nor the network.
 """
 
 from __future__ import annotations
@@ -28,37 +30,37 @@ from .turn import producers_at_work, seals_alone, turn_ms
 log = logging.getLogger(__name__)
 
 CLOCK_SECONDS: Final = 2.0
-"""Between two looks at a clock that is wrong."""
+"""How often to check again while mining is paused because the system clock is wrong."""
 TEMPLATE_SECONDS_MAX: Final = 5.0
-"""A template that was searched for this long is built anew: with the present time, and what arrived since."""
+"""Longest search on one block template. It is then rebuilt with the current time and any new statements."""
 TOGETHER_SECONDS: Final = 0.1
-"""Blocks that are found within this time are submitted together, if they are full and nobody else seals any."""
+"""A sole producer submits the full blocks that it finds within this time together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MiningSituation:
-    """What the miner needs to know of the chain before it builds a template."""
+    """The facts about the chain that the miner needs before it builds a block template."""
 
     tip_hash: bytes
     height: int
-    """Of the next block."""
+    """Height of the block to be mined."""
     parent_time_ms: int
     median_time_ms: int
-    """The next block's time must be above this."""
+    """The median time past, which the next block's timestamp must exceed."""
     may_seal: bool
-    """The key is a producer at this height, and its share of the last blocks does not keep it from sealing."""
+    """Whether the key has the producer role at this height and is not blocked by its share of recent blocks."""
     share_until_ms: int = 0
-    """Least time of a block by the key, which used up its share of the last blocks; 0 when it did not."""
+    """Earliest timestamp for this key's next block if it has used up its share of recent blocks, otherwise 0."""
     turn_ms: int = 0
-    """How much later than the first producer this one starts."""
+    """How long this producer waits after the first one in turn before it starts mining."""
     is_alone: bool = False
-    """Nobody else seals blocks at present, and the chain takes several at a time (`submit_blocks`)."""
+    """Whether this is the only active producer and the chain accepts several blocks at once (`submit_blocks`)."""
     has_statements: bool
-    """Something waits for a block."""
+    """Whether the mempool has statements waiting for a block."""
     is_clock_wrong: bool = False
-    """Others would refuse a block with the time that it is here."""
+    """Whether the system clock is so far off that other nodes would reject a block with its time."""
     now_ms: int | None = None
-    """When this was looked up; None leaves it to the miner's clock."""
+    """The time at which these facts were read. If None, the miner reads its own clock."""
 
 
 def mining_situation(
@@ -74,10 +76,10 @@ def mining_situation(
     hashes_per_second: float = 0.0,
     takes_several: bool = False,
 ) -> MiningSituation:
-    """Read the situation from the tip of a chain; `view` is the state after that tip.
+    """Collect what the miner needs to know about the chain's tip. `view` is the state after that tip.
 
-    `first_producers` are those of the genesis; `hashes_per_second` is the speed of the search here, 0 if unknown.
-    `takes_several`: the chain has `build_next` and `submit_blocks`.
+    `first_producers` are the producers named in the genesis. `hashes_per_second` is this node's hash rate, or
+    0 if unknown. `takes_several` says that the chain implements `build_next` and `submit_blocks`.
     """
     context = tree.context(tree.tip)
     version = view.schedule().version_at(context.height)
@@ -89,7 +91,7 @@ def mining_situation(
         spacing_ms=params.spacing_ms,
     )
     if has_statements and 2 * block_work(context.bits) > hashes_per_second * params.spacing_ms / 1_000 > 0:
-        turn = 0  # hard blocks hardly collide, and a busy network wants all its work
+        turn = 0  # hard blocks rarely collide, and a busy network needs all its hash power
     return MiningSituation(
         tip_hash=context.parent_hash,
         height=context.height,
@@ -106,7 +108,7 @@ def mining_situation(
 
 
 class MiningTemplate(Protocol):
-    """A block that lacks only its nonce and seal."""
+    """A candidate block that lacks only its nonce and its producer's signature."""
 
     @property
     def header(self) -> Header:
@@ -115,55 +117,55 @@ class MiningTemplate(Protocol):
 
     @property
     def body(self) -> Body:
-        """The statements."""
+        """The statements selected for the block."""
         ...
 
 
 class MiningChain(Protocol):
-    """The node as the miner sees it."""
+    """The interface through which the miner reads the chain and submits blocks."""
 
     async def mining_situation(self, producer: bytes) -> MiningSituation:
-        """Return what the tip says about the next block by `producer`."""
+        """Return the facts that decide whether and when `producer` mines on the current tip."""
         ...
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> MiningTemplate:
-        """Build the next block on the tip at the time `now_ms`; ConsensusError when that cannot be."""
+        """Build a block template on the tip with timestamp `now_ms`. Raises ConsensusError if that is impossible."""
         ...
 
     async def submit_block(self, block: Block) -> object:
-        """Accept and announce a block; ConsensusError when it is refused."""
+        """Add a mined block to the chain and announce it. Raises ConsensusError if it is rejected."""
         ...
 
 
 class MiningLine(MiningChain, Protocol):
-    """A chain that takes several blocks at a time; its `mining_situation` says so (`is_alone`)."""
+    """A chain that also accepts several mined blocks at once. It is used when `MiningSituation.is_alone` is set."""
 
     async def build_next(self, before: Any, sealed: SealedHeader, *, now_ms: int) -> MiningTemplate | None:
-        """Build the block after the template `before`, which was sealed; None when that has to be submitted first."""
+        """Build a template on top of the mined but unsubmitted `before`, or return None if it must be submitted first."""
         ...
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> object:
-        """Accept and announce blocks, each on the one before; ConsensusError when one is refused."""
+        """Add consecutive mined blocks to the chain and announce them. Raises ConsensusError if one is rejected."""
         ...
 
 
 class MiningClock(Protocol):
-    """Wall clock and waiting."""
+    """The miner's source of time, which tests can replace."""
 
     def now_ms(self) -> int:
         """Return Unix time in milliseconds."""
         ...
 
     async def sleep(self, seconds: float) -> None:
-        """Wait."""
+        """Suspend the caller for `seconds`."""
         ...
 
 
 class NonceSearch(Protocol):
-    """A backend that finds nonces, as `workers.HashlibWorkers`."""
+    """An asynchronous nonce search, such as `workers.HashlibWorkers`."""
 
     async def mine(self, prefix: bytes, target: int) -> int:
-        """Return a nonce for the 152-byte prefix; stops searching when cancelled."""
+        """Return a nonce that makes the 152-byte header `prefix` hash below `target`. Cancelling stops the search."""
         ...
 
 
@@ -191,16 +193,16 @@ class MinerController:
         self._statements_came = False
         self._said_it_waits = False
         self._work_since = (b"", 0)
-        """A tip, and when there was first something to put on it."""
+        """A tip's hash, and the time at which statements were first seen waiting for a block on top of it."""
         self.blocks_sealed = 0
 
     def on_new_tip(self, tip_hash: bytes) -> None:
-        """The chain's tip is now this block: whatever is mined on another one is given up."""
+        """Notify the miner of a new tip, so that it abandons any search on top of another block."""
         self._tip_hash = tip_hash
         self._news.set()
 
     def on_statements(self) -> None:
-        """Statements arrived: an empty block in the making is given up for one that holds them."""
+        """Notify the miner of new statements, so that it abandons an empty block in favour of one with them."""
         self._statements_came = True
         self._news.set()
 
@@ -210,7 +212,7 @@ class MinerController:
             await self.mine_one()
 
     async def mine_one(self) -> None:
-        """Mine at most one block; returns also when there is a reason to look at the chain again."""
+        """Run one round of the mining loop. It may return without a block when the chain must be read again."""
         self._news.clear()
         self._tip_hash = None
         self._statements_came = False
@@ -235,7 +237,7 @@ class MinerController:
             return
         if template.header.previous != situation.tip_hash:
             return
-        # What waits may turn out not to fit the state: then this is an empty block like any other.
+        # The waiting statements may all be invalid now. An empty block must still wait for the heartbeat.
         if not template.body.statements and self._seconds_to_heartbeat(situation) > 0:
             await self._wait_for_news(self._seconds_to_heartbeat(situation))
             return
@@ -249,7 +251,7 @@ class MinerController:
         await self._submit(blocks)
 
     async def _mine_on(self, template: MiningTemplate, sealed: SealedHeader, begun_ms: int) -> list[Block]:
-        """Mine the blocks after one that is not submitted yet, while they are full and found at once."""
+        """Mine further blocks on top of an unsubmitted one, while they are full and `TOGETHER_SECONDS` has not passed."""
         chain, blocks = cast("MiningLine", self._chain), list[Block]()
         while len(template.body.statements) == self._params.max_statements:
             now_ms = self._clock.now_ms()
@@ -273,7 +275,7 @@ class MinerController:
         return max(now_ms, situation.median_time_ms + 1)
 
     def _seconds_to_start(self, situation: MiningSituation) -> float:
-        """Seconds until the key may seal, there is something to seal, and it is its turn."""
+        """Return how long to wait before mining, given the producer share, the heartbeat and this producer's turn."""
         if not situation.has_statements:
             return self._seconds_to_heartbeat(situation)
         now_ms = self._block_time_ms(situation)
@@ -283,7 +285,7 @@ class MinerController:
         return max(0, turn_left, situation.share_until_ms - now_ms) / 1_000
 
     def _seconds_to_heartbeat(self, situation: MiningSituation) -> float:
-        """Seconds until this key starts on an empty block."""
+        """Return how long to wait before this producer starts mining an empty block."""
         due = situation.parent_time_ms + self._params.heartbeat_ms + situation.turn_ms
         return max(0, max(due, situation.share_until_ms) - self._block_time_ms(situation)) / 1_000
 
@@ -300,14 +302,14 @@ class MinerController:
         await self._wait_for_news(None)
 
     async def _wait_for_news(self, seconds: float | None) -> None:
-        """Wait for a new tip or statements, at most so many seconds."""
+        """Wait for a new tip or new statements, for at most `seconds` (None: indefinitely)."""
         waits: list[Coroutine[Any, Any, object]] = [self._news.wait()]
         if seconds is not None:
             waits.append(self._clock.sleep(seconds))
         await _first(*waits)
 
     async def _search_nonce(self, template: MiningTemplate, seconds: float) -> int | None:
-        """Return a nonce; None when the tip moved or it was not found in time."""
+        """Search for a nonce. Return None if the template became outdated or `seconds` passed first."""
         header = template.header
         search = asyncio.ensure_future(
             self._search.mine(header.midstate_prefix(), bits_to_target(header.bits))
@@ -320,7 +322,7 @@ class MinerController:
             await asyncio.gather(search, return_exceptions=True)
 
     async def _outdated(self, template: MiningTemplate) -> None:
-        """Return when the template is no longer what should be mined."""
+        """Wait until the tip changes, or until statements arrive while the template is empty."""
         while True:
             if self._tip_hash is not None and self._tip_hash != template.header.previous:
                 return
@@ -352,12 +354,12 @@ class MinerController:
 
 
 async def _outcome(search: asyncio.Future[int]) -> None:
-    """Wait for the search without cancelling it; its failure is raised where its result is read."""
+    """Wait for the search to finish, without cancelling it or raising its error."""
     await asyncio.wait([search])
 
 
 async def _first(*waits: Awaitable[object]) -> None:
-    """Wait until the first of these ends, cancel the others, and raise what any that ended raised."""
+    """Wait for the first of `waits` to finish, cancel the others, and re-raise its error if it failed."""
     tasks = [asyncio.ensure_future(item) for item in waits]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -1,7 +1,7 @@
-"""What faster searches have in common: a function looks at the first word of each hash, and the few that pass are checked.
+"""The base class of the fast nonce searches, which compare only the first 32 bits of each hash with the target.
 
-Owns the way from a header to that function's words and back, and the check that it finds what `hashlib` finds before
-anything is left to it. Imports the standard library only.
+The few nonces that pass this filter are confirmed with `hashlib`. Each backend is also tested against
+`hashlib` before it is used. This module imports only the standard library.
 """
 
 from __future__ import annotations
@@ -17,27 +17,28 @@ from .sha256_words import BLOCK_BYTES, state_after
 
 WORD_SPACE: Final = 2**32
 TAIL: Final = PREFIX_BYTES - PREFIX_BYTES % BLOCK_BYTES
-"""Where a header's last block begins."""
+"""Offset in a header at which its last 64-byte SHA-256 block begins."""
 FIRST_WORD_BITS: Final = 8 * TARGET_BYTES - 32
 
 
 class CodeIsWrong(Exception):
-    """A search does not find what `hashlib` finds."""
+    """A compiled nonce search gave a different result than `hashlib` in its self-test."""
 
 
 class FirstWordSearch(ABC):
-    """`search.search` with another function inside; called with the same arguments, it returns the same."""
+    """A faster drop-in replacement for `search.search`. Subclasses filter nonces by their hash's first 32 bits."""
 
     name: str
-    """For people."""
+    """The backend's name, for messages."""
     group: int
-    """Nonces of which the function tells only that one of them may do."""
+    """Number of nonces that `first` tests together. It reports only the group, not which nonce matched."""
 
     @abstractmethod
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
-        """Return where the first group begins in which a hash has a first word of at most `limit`, -1 without one.
+        """Return the offset of the first group of nonces with a hash whose first word is at most `limit`, or -1.
 
-        `words` are those of `words_of`. The nonces are high:low to high:(low + count - 1).
+        `words` is the result of `words_of`. The nonces have `high` as their upper 32 bits, and `low` to `low
+        + count - 1` as their lower 32 bits.
         """
 
     def __call__(self, prefix: bytes, target: int, start: int, count: int) -> int | None:
@@ -61,11 +62,11 @@ class FirstWordSearch(ABC):
         return None
 
     def words(self, prefix: bytes) -> Sequence[int]:
-        """Return what `words_of` does."""
+        """Return the SHA-256 midstate and the remaining words of a header prefix. See `words_of`."""
         return words_of(prefix)
 
     def check(self, nonces: int = 2**14) -> None:
-        """Raise CodeIsWrong unless this finds what the plain search finds among the first nonces of a header."""
+        """Run a self-test, and raise CodeIsWrong unless this search finds the same nonces as `hashlib`."""
         prefix = bytes(range(PREFIX_BYTES))
         for target in (2**255, 2**245):
             expected, got = search(prefix, target, 0, nonces), self(prefix, target, 0, nonces)
@@ -75,5 +76,5 @@ class FirstWordSearch(ABC):
 
 @lru_cache(maxsize=4)
 def words_of(prefix: bytes) -> tuple[int, ...]:
-    """Return the 8 words of the state after a header's whole blocks, and the 6 between them and the nonce."""
+    """Return the SHA-256 midstate after a header's first 128 bytes (8 words), then the 6 words before the nonce."""
     return *state_after(prefix[:TAIL]), *struct.unpack(f">{(PREFIX_BYTES - TAIL) // 4}I", prefix[TAIL:])

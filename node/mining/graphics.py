@@ -1,7 +1,7 @@
-"""The search on a graphics card: a Triton kernel that takes SHA-256's last compression for one nonce in each lane.
+"""The nonce search on an NVIDIA GPU: a Triton kernel that runs SHA-256's last compression, one nonce per lane.
 
-Triton comes with torch (extra `producer`). With `TRITON_INTERPRET=1` the kernel runs on the processor, far too slowly to
-mine, and finds the same.
+Triton is installed with torch (the `producer` extra). With `TRITON_INTERPRET=1` the kernel runs on the CPU,
+which gives the same results but is far too slow for mining.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from .first_word import FirstWordSearch
 from .sha256_words import ROUND_CONSTANTS
 
 AT_ONCE: Final = 2**30
-"""Most nonces of one launch: their numbers stay below `NOTHING`."""
+"""Most nonces per kernel launch, so that their offsets stay below the sentinel `NOTHING`."""
 
 LANES = tl.constexpr(1_024)
-"""Nonces that one program of the kernel looks at."""
+"""Number of nonces that one instance of the kernel tests."""
 NOTHING = tl.constexpr(2**31 - 1)
-"""Stands for no number."""
+"""The sentinel that the kernel leaves in its result when no nonce matched."""
 CONSTANTS = tl.constexpr(ROUND_CONSTANTS)
 PADDING = tl.constexpr(0x80000000)
 HEADER_BITS = tl.constexpr(8 * 160)
@@ -35,12 +35,11 @@ class GraphicsSearch(FirstWordSearch):
     group = 1
 
     def __init__(self, device: str = "cuda") -> None:
-        """Compile the kernel for a card, which takes seconds. Raises whatever keeps it from working, and CodeIsWrong."""
+        """Compile the kernel, which takes seconds, and test it. Raises CodeIsWrong or any error from Triton or CUDA."""
         self._device = device
         self.check(nonces=LANES.value)
 
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
-        """See :class:`FirstWordSearch`."""
         for start in range(0, count, AT_ONCE):
             room = min(AT_ONCE, count - start)
             given = torch.tensor([*words, high, low + start, limit], dtype=torch.uint32, device=self._device)
@@ -61,10 +60,10 @@ def _turned(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
 
 @triton.jit  # type: ignore[untyped-decorator]
 def _find(words: tl.tensor, count: tl.tensor, found: tl.tensor) -> None:
-    """Lower `found` to the number of the first nonce whose hash begins with a word of at most the limit.
+    """Atomically lower `found` to the offset of the first nonce whose hash's first word is within the limit.
 
-    `words` are those of a header, then high, low and limit, as in `FirstWordSearch.first`. The rounds are the text of FIPS 180-4,
-    section 6.2.2; the sixteen words of the message schedule move on by one name in each.
+    `words` is the result of `words_of`, followed by high, low and limit as in `FirstWordSearch.first`. The
+    rounds follow FIPS 180-4, section 6.2.2. The message schedule is a sliding window of sixteen variables.
     """
     numbers = tl.program_id(0) * LANES + tl.arange(0, LANES)
     zero = tl.zeros((LANES,), tl.uint32)

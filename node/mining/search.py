@@ -1,8 +1,8 @@
-"""The search itself: which nonce gives a header a hash below the target.
+"""The reference nonce search: a `hashlib` loop that finds a nonce whose header hash is below the target.
 
-Pure, and of the standard library alone, since it runs in processes that should start in no time. The nonce
-is the last 8 of a header's 160 bytes; the state of SHA-256 after the first 152 is kept, so each nonce costs
-one compression (`docs/protocol.md`, "Blocks").
+The nonce is the last 8 of a header's 160 bytes. The SHA-256 state after the first 152 is reused, so each
+nonce costs one compression (`docs/protocol.md`, "Blocks"). This module imports only the standard library, so
+that worker processes start quickly.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import struct
 from typing import Final
 
 PREFIX_BYTES: Final = 152
-"""A header without its nonce."""
+"""Size of a block header without its nonce."""
 NONCE_SPACE: Final = 2**64
 TARGET_BYTES: Final = 32
 
@@ -20,8 +20,8 @@ TARGET_BYTES: Final = 32
 def search(prefix: bytes, target: int, start: int, count: int) -> int | None:
     """Return the first nonce in start..start + count - 1 that gives a hash strictly below `target`, or None.
 
-    `prefix` is the header's first 152 bytes; a target of 2^256 or more is met by every hash. ValueError when
-    the prefix has another length or the range leaves the 64-bit nonces.
+    `prefix` is the header's first 152 bytes. Every hash meets a target of 2^256 or more. Raises ValueError if
+    the prefix has another length or the nonces do not fit in 64 bits.
     """
     if len(prefix) != PREFIX_BYTES:
         raise ValueError(f"header prefix: expected {PREFIX_BYTES} bytes, got {len(prefix)}")

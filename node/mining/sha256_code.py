@@ -1,19 +1,20 @@
-"""The search for nonces as LLVM instructions: SHA-256's last compression, for many nonces at a time.
+"""Generates LLVM IR for the nonce search: SHA-256's last compression, for several nonces at a time.
 
-Owns three forms of the same function. Two use the processor's own SHA-256 instructions (x86 and ARM) on a few nonces
-that wait for each other's results in turn; the third puts one nonce in each lane of a vector and runs anywhere. The
-function is handed the state after the header's first 128 bytes, so a nonce costs one compression.
+There are three variants, called *forms*. Two use the SHA-256 instructions of x86 and ARM, and interleave a
+few nonces to hide instruction latency. The third is portable and puts one nonce in each lane of a vector. The
+generated module has two functions:
 
     int64 search(uint32 *state, uint32 *tail, uint32 high, uint32 low, uint32 count, uint32 limit)
 
-`state` has 8 words and `tail` the 6 that stand before the nonce. It looks at the nonces high:low to high:(low + count - 1),
-a group at a time, and returns the offset of the first group with a hash whose first word is at most `limit`, else -1.
-Whether such a hash meets the target is for the caller to say.
+`state` is the midstate after the header's first 128 bytes (8 words), and `tail` the 6 words before the nonce.
+The function tests the nonces high:low to high:(low + count - 1) in groups. It returns the offset of the first
+group with a hash whose first word is at most `limit`, or -1. The caller checks the full hash against the
+target.
 
     void advance(uint32 *state, uint32 *block)
 
-It takes the state past a block of 16 words, so that the one after the header's first 128 bytes need not be computed in Python:
-where blocks are easy, that took longer than the search.
+This compresses one block of 16 words into `state`. It computes the midstate, which in Python would take
+longer than the whole search for an easy block.
 """
 
 from __future__ import annotations
@@ -33,16 +34,16 @@ NAME: Final = "search"
 ADVANCE: Final = "advance"
 
 PADDING: Final = 0x80000000
-"""The bit that follows a message."""
+"""The first word of SHA-256 padding: a single 1 bit after the message."""
 HEADER_BITS: Final = 8 * 160
 
 Value = Any
-"""A value of LLVM's; llvmlite ships no types."""
+"""An LLVM IR value. It is `Any` because llvmlite has no type annotations."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Arguments:
-    """What the function was called with, as values in front of the loop."""
+    """The arguments of the generated search function, as LLVM values that are loaded before its loop."""
 
     state: Sequence[Value]
     tail: Sequence[Value]
@@ -52,36 +53,36 @@ class Arguments:
 
 
 Hashes = Callable[[ir.IRBuilder, Arguments, Value], Value]
-"""Writes the hashing of one group from an offset on; returns whether one of its first words is low enough."""
+"""Emits the IR that hashes one group of nonces at an offset, and returns an i1 that is true if any matched."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Form:
-    """One way to write the function."""
+    """A variant of the generated search function, for one instruction set or vector width."""
 
     name: str
     group: int
-    """Nonces that one turn of the loop looks at."""
+    """Number of nonces that one iteration of the search loop tests."""
     write: Hashes
 
 
 def x86_form(interleaved: int = 3) -> Form:
-    """With the SHA extensions of x86."""
+    """Return the search variant that uses the x86 SHA extensions."""
     return Form(name="x86-sha", group=interleaved, write=_quads(interleaved, _x86_rounds, _x86_schedule))
 
 
 def arm_form(interleaved: int = 3) -> Form:
-    """With the SHA-256 instructions of ARMv8."""
+    """Return the search variant that uses the ARMv8 SHA-256 instructions."""
     return Form(name="arm-sha2", group=interleaved, write=_quads(interleaved, _arm_rounds, _arm_schedule))
 
 
 def vector_form(lanes: int) -> Form:
-    """With a nonce in each lane of a vector."""
+    """Return the portable search variant, which hashes one nonce in each lane of a vector."""
     return Form(name=f"vector-{lanes}", group=lanes, write=_vector(lanes))
 
 
 def build_module(form: Form) -> ir.Module:
-    """Return a module with both functions, the first in one form."""
+    """Return an LLVM module with the `search` function, in the variant `form`, and the `advance` function."""
     module = ir.Module()
     _write_advance(module)
     pointer = ir.PointerType(WORD)
@@ -121,7 +122,7 @@ def build_module(form: Form) -> ir.Module:
 
 
 def _intrinsic(builder: ir.IRBuilder, name: str, *values: Value) -> Value:
-    """Call an instruction that LLVM knows by name."""
+    """Emit a call to an LLVM intrinsic, declaring it on first use."""
     found = builder.module.globals.get(name)
     if found is None:
         kind = ir.FunctionType(values[0].type, [value.type for value in values])
@@ -129,21 +130,21 @@ def _intrinsic(builder: ir.IRBuilder, name: str, *values: Value) -> Value:
     return builder.call(found, values)
 
 
-# Four words in a register, as the SHA-256 instructions want them.
+# The variants for hardware SHA-256 instructions, which work on four words per register.
 
 Pair = tuple[Value, Value]
 Rounds = Callable[[ir.IRBuilder, Pair, Value], Pair]
-"""Four rounds on the two halves of a state, with words to which the round constants were added."""
+"""Emits four SHA-256 rounds on the two halves of a state, given message words plus round constants."""
 Schedule = Callable[[ir.IRBuilder, Sequence[Value]], Value]
-"""The next four words of the message schedule from the last sixteen."""
+"""Emits the computation of the next four words of the message schedule from the last sixteen."""
 
 
 def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
-    """Write several hashes step by step beside each other, since each instruction waits for the one before."""
+    """Return an emitter that interleaves several hashes, because each SHA instruction depends on the previous one."""
     is_x86 = rounds is _x86_rounds
     order = ((5, 4, 1, 0), (7, 6, 3, 2)) if is_x86 else ((0, 1, 2, 3), (4, 5, 6, 7))
     first_word = 3 if is_x86 else 0
-    """Where the state's first word lies in the first half."""
+    """The lane of the first state register that contains word A, the first word of the hash."""
 
     def write(builder: ir.IRBuilder, given: Arguments, offset: Value) -> Value:
         start = tuple(_quad(builder, [given.state[at] for at in half]) for half in order)
@@ -200,7 +201,7 @@ def _shuffle(builder: ir.IRBuilder, first: Value, second: Value, order: Sequence
 
 
 def _x86_rounds(builder: ir.IRBuilder, state: Pair, words: Value) -> Pair:
-    """`sha256rnds2` makes two rounds; the halves are F E B A and H G D C, lowest lane first."""
+    """Emit four rounds as two `sha256rnds2`. The state's halves are F E B A and H G D C, lowest lane first."""
     first, second = state
     after_two = _intrinsic(builder, "llvm.x86.sha256rnds2", second, first, words)
     upper = _shuffle(builder, words, words, (2, 3, 0, 1))
@@ -227,25 +228,24 @@ def _arm_schedule(builder: ir.IRBuilder, words: Sequence[Value]) -> Value:
     return _intrinsic(builder, "llvm.aarch64.crypto.sha256su1", begun, words[2], words[3])
 
 
-# A word of each hash in a lane.
+# The portable variant, with one hash in each vector lane.
 
 
 class _Lanes:
-    """The compression of FIPS 180-4, section 6.2.2, for as many hashes as vectors have lanes."""
+    """Emits the SHA-256 compression (FIPS 180-4, section 6.2.2) on vectors, with one hash in each lane."""
 
     def __init__(self, builder: ir.IRBuilder, lanes: int) -> None:
-        """Write with `builder`."""
         self.builder = builder
         self.count = lanes
         self.kind = ir.VectorType(WORD, lanes)
 
     def same(self, word: Value) -> Value:
-        """Return a vector that has a word in each lane."""
+        """Return a vector with the runtime value `word` in every lane."""
         one = self.builder.insert_element(ir.Constant(self.kind, ir.Undefined), word, WORD(0))
         return _shuffle(self.builder, one, one, [0] * self.count)
 
     def constant(self, word: int) -> Value:
-        """Return the same for a known word."""
+        """Return a vector with the constant `word` in every lane."""
         return ir.Constant(self.kind, [word] * self.count)
 
     def _turned(self, value: Value, bits: int) -> Value:
@@ -263,7 +263,7 @@ class _Lanes:
         return builder.add(builder.add(words[-16], small), builder.add(words[-7], large))
 
     def rounds(self, state: Sequence[Value], block: Sequence[Value]) -> tuple[Value, ...]:
-        """Return a state after a block's rounds; what it was before is still to be added."""
+        """Emit the 64 rounds for one block and return the working variables. The caller adds the previous state."""
         builder, words = self.builder, list(block)
         a, b, c, d, e, f, g, h = state
         for turn, round_constant in enumerate(ROUND_CONSTANTS):
@@ -281,7 +281,7 @@ class _Lanes:
 
 
 def _vector(count: int) -> Hashes:
-    """Write hashes with a nonce in each lane."""
+    """Return an emitter that hashes `count` nonces at once, one in each vector lane."""
 
     def write(builder: ir.IRBuilder, given: Arguments, offset: Value) -> Value:
         lanes = _Lanes(builder, count)
@@ -299,7 +299,7 @@ def _vector(count: int) -> Hashes:
 
 
 def _write_advance(module: ir.Module) -> None:
-    """Write the function that takes a state past a block."""
+    """Emit the `advance` function, which compresses one 64-byte block into a SHA-256 state."""
     pointer = ir.PointerType(WORD)
     function = ir.Function(module, ir.FunctionType(ir.VoidType(), [pointer, pointer]), ADVANCE)
     builder = ir.IRBuilder(function.append_basic_block())

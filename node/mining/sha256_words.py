@@ -1,4 +1,4 @@
-"""SHA-256's constants and its compression in plain Python: what `hashlib` does not show, the state between blocks."""
+"""SHA-256's constants and compression function in plain Python, for the midstate that `hashlib` does not expose."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ INITIAL: Final = tuple(isqrt(prime << 64) & _MASK for prime in islice(_primes(),
 
 
 def state_after(message: bytes) -> tuple[int, ...]:
-    """Return the state after whole blocks of a message; ValueError when the last one is not whole."""
+    """Return the SHA-256 midstate after `message`. Raises ValueError unless its length is a multiple of 64."""
     if len(message) % BLOCK_BYTES:
         raise ValueError(f"message: expected whole blocks of {BLOCK_BYTES} bytes, got {len(message)}")
     state = INITIAL
@@ -42,7 +42,7 @@ def state_after(message: bytes) -> tuple[int, ...]:
 
 
 def _compress(state: Sequence[int], block: Sequence[int]) -> tuple[int, ...]:
-    """Make one block's rounds. A word that stands there twice is rotated by a shift; what is too high is cut off last."""
+    """Compress one block. Multiplying by `_TWICE` repeats a word, so that a plain shift rotates it."""
     words = list(block)
     for at in range(16, 64):
         near, far = words[at - 2], words[at - 15]

@@ -1,8 +1,8 @@
-"""Who begins first: the order in which producers start on the next block, drawn anew for every tip.
+"""Staggers the times at which producers start mining, in a pseudo-random order derived from the tip's hash.
 
-Owns the draw and nothing else. Without it, all producers of an idle network start at the same instant, and while blocks
-are easy most of what they find is stale. The order is a courtesy, not a rule: whoever does not keep it makes valid
-blocks all the same, and whoever is absent is waited for no longer than :data:`PLACES_MAX` slots.
+Without this, all producers of an idle network would start at the same instant, and most easy blocks would go
+stale. The order is a convention, not a consensus rule: a block mined out of turn is still valid, and absent
+producers delay the others by at most :data:`PLACES_MAX` time slots.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ from ...consensus.base.hashing import sha256
 from ...consensus.chain import HeaderNode
 
 RECENT_BLOCKS: Final = 60
-"""Who sealed none of these is taken for absent."""
+"""A producer that mined none of this many most recent blocks is considered absent."""
 PLACES_MAX: Final = 3
-"""Further producers start together."""
+"""Most time slots that a producer waits for its turn. All producers further back in the order start together."""
 SLOT_MS_MAX: Final = 2_000
-"""Long enough for an easy block to be found and to reach everybody."""
+"""Longest time slot between two producers' starts: enough for an easy block to be found and to propagate."""
 SLOTS_OF_SPACING: Final = 5
 
 
 def producers_at_work(tip: HeaderNode, first: Collection[bytes]) -> frozenset[bytes]:
-    """Return the keys that seal blocks at present; `first` are those of the genesis, of whom a young chain tells little."""
+    """Return the keys that mined recent blocks. On a young chain, also include `first`, the genesis producers."""
     recent = takewhile(lambda node: node.height > 0, islice(tip.ancestors(), RECENT_BLOCKS))
     return frozenset(node.producer for node in recent).union(first if tip.height < RECENT_BLOCKS else ())
 
 
 def seals_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
-    """Tell whether nobody else seals blocks at present, stale ones included."""
+    """Return whether `key` is the only producer that mined recently, counting stale blocks too."""
     if producers_at_work(tip, first) != {key}:
         return False
     recent = islice(tip.ancestors(), RECENT_BLOCKS)
@@ -38,7 +38,7 @@ def seals_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
 
 
 def turn_ms(tip_hash: bytes, key: bytes, others: Iterable[bytes], *, spacing_ms: int) -> int:
-    """Return how much later than the first producer `key` starts on the block after `tip_hash`."""
+    """Return how long producer `key` waits for its turn before mining on top of `tip_hash`."""
     mine = sha256(tip_hash + key)
     place = sum(sha256(tip_hash + other) < mine for other in others if other != key)
     return min(place, PLACES_MAX) * min(SLOT_MS_MAX, spacing_ms // SLOTS_OF_SPACING)

@@ -1,10 +1,12 @@
-"""One mining process: reads jobs from standard input, searches, writes what it found to standard output.
+"""A mining worker process, which reads jobs from standard input and writes reports to standard output.
 
-Run as `python -m facechain.node.mining.worker [BACKEND]`. It imports the standard library only, until it was asked for
-machine code and has searched for a while: the code is compiled beside the search, which goes on in Python until then,
-and for good where compiling fails. It lowers its own priority, ignores Ctrl-C (its parent decides), and ends when its
-standard input ends, so also when its parent dies in whatever way. Frames have fixed sizes, but for the reason of such a failure; a new job replaces the one
-before within one chunk.
+Run it as `python -m facechain.node.mining.worker [BACKEND]`. It starts searching with `hashlib` and imports
+only the standard library. If a faster backend was requested, a thread compiles it once the search has run for
+a while; if that fails, the worker stays with `hashlib`.
+
+The worker searches in short chunks and checks for a new job after each. It lowers its own priority, leaves
+Ctrl-C to its parent, and exits when standard input closes, so it never outlives the parent. Jobs and reports
+have fixed sizes, except for the text of a backend failure.
 """
 
 from __future__ import annotations
@@ -24,30 +26,29 @@ from .backends import Backend, Search, open_search
 from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 
 JOB: Final = struct.Struct(f">Q{PREFIX_BYTES}s{TARGET_BYTES}sQ")
-"""Parent to worker: job number (0: none, stop searching), header prefix, target, first nonce."""
+"""Layout of a job sent to a worker: job number (0 means stop searching), header prefix, target, first nonce."""
 REPORT: Final = struct.Struct(">QBQQQ")
-"""Worker to parent: job number, 1 when found, nonce, hashes and nanoseconds since the last report."""
+"""Layout of a worker's report: job number, found flag, nonce, and hashes and nanoseconds since the last one."""
 
 NO_JOB: Final = 0
 FAILURE: Final = 2**64 - 1
-"""Job number of a report that the backend failed. Its nonce is the length of the reason, which follows in UTF-8."""
+"""Job number that marks a backend failure report. Its nonce field is the length of the UTF-8 text that follows."""
 FAILURE_BYTES_MAX: Final = 400
 NICENESS: Final = 10
-"""Mining gives way to everything else that the machine does."""
+"""The `nice` increment of a worker process, so that mining yields to all other work on the machine."""
 CHUNK_SECONDS: Final = 0.03
-"""A worker looks for a new job this often."""
+"""Target duration of one chunk of the search, after which the worker checks for a new job."""
 CHUNK_NONCES: Final = (256, 2**30)
-"""Least and most nonces of a chunk."""
+"""The minimum and maximum number of nonces searched between two checks for a new job."""
 REPORT_SECONDS: Final = 1.0
-"""Progress is reported this often."""
+"""Time between a worker's progress reports."""
 PLAIN_SECONDS: Final = 0.5
-"""Searched in Python, in all, before machine code is made: where few and easy blocks are sought it would cost more than
-it saves."""
+"""Total search time with `hashlib` before a faster backend is compiled. A few easy blocks do not repay compiling."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Job:
-    """What to search for."""
+    """A request to a worker process to search for a nonce, starting at `start`."""
 
     number: int
     prefix: bytes
@@ -55,63 +56,61 @@ class Job:
     start: int
 
     def encode(self) -> bytes:
-        """Return the frame that gives a worker this job."""
+        """Return the bytes to write to a worker's standard input."""
         return JOB.pack(self.number, self.prefix, self.target.to_bytes(TARGET_BYTES, "big"), self.start)
 
     @classmethod
     def decode(cls, data: bytes) -> Job:
-        """Read a frame."""
         number, prefix, target, start = JOB.unpack(data)
         return cls(number=number, prefix=prefix, target=int.from_bytes(target, "big"), start=start)
 
 
 STOP: Final = Job(number=NO_JOB, prefix=bytes(PREFIX_BYTES), target=0, start=0)
-"""The job of having none."""
+"""The job that makes a worker stop searching and wait."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What a worker did since its last report."""
+    """A worker's message to its parent: its progress since the last report, and the nonce if it found one."""
 
     job: int
     found: bool
     nonce: int
-    """The nonce that was found; else the next one that is tried."""
+    """The winning nonce if `found` is set, and otherwise the next nonce to try."""
     hashes: int
     nanoseconds: int
 
     def encode(self) -> bytes:
-        """Return the frame."""
+        """Return the bytes to write to the parent process."""
         return REPORT.pack(self.job, self.found, self.nonce, self.hashes, self.nanoseconds)
 
     @classmethod
     def decode(cls, data: bytes) -> Report:
-        """Read a frame."""
         job, found, nonce, hashes, nanoseconds = REPORT.unpack(data)
         return cls(job=job, found=bool(found), nonce=nonce, hashes=hashes, nanoseconds=nanoseconds)
 
 
 class Worker:
-    """The loop of one process, over two file descriptors."""
+    """The main loop of a mining process, which reads jobs from one file descriptor and reports to another."""
 
     def __init__(self, jobs: int, reports: int, backend: Backend = Backend.HASHLIB) -> None:
-        """`backend` takes over after `PLAIN_SECONDS` of searching, as soon as it is ready."""
+        """Start with `hashlib`. `backend` is compiled after `PLAIN_SECONDS` of searching, and then takes over."""
         self._backend = backend
         self._searched_ns = 0
         self._jobs = jobs
         self._reports = reports
         self._chunk = CHUNK_NONCES[0]
         self.search: Search = search
-        """May be replaced while it is at work."""
+        """The search function in use. The compiler thread may replace it at any time."""
 
     def run(self) -> None:
-        """Work until the jobs' pipe ends."""
+        """Process jobs until the parent closes the pipe."""
         job: Job | None = STOP
         while job is not None:
             job = self._read() if job.number == NO_JOB else self._work(job)
 
     def _work(self, job: Job) -> Job | None:
-        """Search until something is found or another job comes; return the next job, None at the end."""
+        """Search until a nonce is found or a new job arrives. Return the next job, or None if the pipe closed."""
         nonce, hashes, since = job.start, 0, time.monotonic_ns()
         while not self._has_news():
             count = min(self._chunk, NONCE_SPACE - nonce)
@@ -140,14 +139,14 @@ class Worker:
         return self._read()
 
     def _consider_code(self, nanoseconds: int) -> None:
-        """Have machine code made beside the search, once that has gone on for long enough."""
+        """Add to the total search time, and start compiling the backend in a thread once that is long enough."""
         self._searched_ns += nanoseconds
         if self._backend is not Backend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
             threading.Thread(target=speed_up, args=(self, self._backend), daemon=True).start()
             self._backend = Backend.HASHLIB
 
     def _adapt(self, count: int, nanoseconds: int) -> None:
-        """Size the next chunk for `CHUNK_SECONDS`."""
+        """Resize the next chunk of nonces so that it takes about `CHUNK_SECONDS`."""
         least, most = CHUNK_NONCES
         self._chunk = max(least, min(most, int(count * CHUNK_SECONDS * 1e9 / max(1, nanoseconds))))
 
@@ -155,7 +154,7 @@ class Worker:
         return bool(select.select([self._jobs], [], [], 0)[0])
 
     def _read(self) -> Job | None:
-        """Wait for the newest job; None when the parent closed the pipe."""
+        """Block until the next job arrives. Return None if the parent closed the pipe."""
         data = b""
         while len(data) < JOB.size:
             more = os.read(self._jobs, JOB.size - len(data))
@@ -165,32 +164,32 @@ class Worker:
         return Job.decode(data)
 
     def report_failure(self, error: Exception) -> None:
-        """Tell the parent why the backend does not work."""
+        """Send the parent the reason why the backend failed."""
         reason = f"{type(error).__name__}: {error}".encode(errors="replace")[:FAILURE_BYTES_MAX]
         frame = Report(job=FAILURE, found=False, nonce=len(reason), hashes=0, nanoseconds=1).encode()
-        os.write(self._reports, frame + reason)  # below PIPE_BUF: not mixed with the search's reports
+        os.write(self._reports, frame + reason)  # below PIPE_BUF, so it cannot interleave with other reports
 
     def _report(self, report: Report) -> None:
-        os.write(self._reports, report.encode())  # below PIPE_BUF: one write, whole
+        os.write(self._reports, report.encode())  # below PIPE_BUF, so the write is atomic
 
 
 def speed_up(worker: Worker, backend: Backend) -> None:
-    """Let a worker search with a backend as soon as that is ready."""
+    """Compile a backend and switch the worker to it, or report why that failed. Runs in a background thread."""
     try:
         worker.search = open_search(backend)
-    except Exception as error:  # noqa: BLE001 - whatever a compiler fails at, the plain search goes on
+    except Exception as error:  # noqa: BLE001 - on any compiler error, the hashlib search continues
         worker.report_failure(error)
 
 
 def main(arguments: Sequence[str] = ()) -> None:
-    """Serve standard input until it ends."""
+    """Run a worker process until its standard input closes."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     os.nice(NICENESS)
     worker = Worker(sys.stdin.fileno(), sys.stdout.fileno(), *map(Backend, arguments))
     try:
         worker.run()
     except BrokenPipeError:
-        return  # the parent is gone, and with it whoever wanted to know
+        return  # the parent has exited
 
 
 if __name__ == "__main__":

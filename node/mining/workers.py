@@ -1,7 +1,7 @@
-"""Worker processes that search nonces on several cores, with any of the `backends`.
+"""The pool of worker processes that searches for nonces on several cores.
 
-Owns the processes: starts them, shares the nonce space out, passes jobs on, checks what they report, and
-starts a worker again that died. Owns no template and no block.
+The pool starts the processes, gives each a part of the nonce space, verifies the nonces that they report, and
+restarts any that die. It sees only a header prefix and a target, never a whole block.
 """
 
 from __future__ import annotations
@@ -28,24 +28,24 @@ MODULE: Final = "facechain.node.mining.worker"
 IMPORT_ROOT: Final = str(Path(__file__).parents[3])
 """Folder from which `facechain` was imported; the workers import it from there too."""
 END_SECONDS: Final = 2.0
-"""For a worker to end by itself once its input is closed; it looks after every chunk of about 30 ms."""
+"""Time that a worker gets to exit after its input is closed, before it is killed. It checks about every 30 ms."""
 
 CRASHES_IN_A_ROW_MAX: Final = 5
-"""A worker that dies this often without one report is given up."""
+"""Most consecutive crashes without a report after which a worker is still restarted."""
 PASSED_ON: Final = ("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "CUDA_VISIBLE_DEVICES")
-"""Environment variables that a worker gets; secrets of the node are not among them."""
+"""The only environment variables that worker processes inherit, which keeps the node's secrets from them."""
 
 
 class WorkersBusy(RuntimeError):
-    """`mine` was called while another call was at work."""
+    """`mine` was called while another call was still running."""
 
 
 class MinerBroken(RuntimeError):
-    """No worker process stays alive."""
+    """All mining worker processes crashed repeatedly and are no longer restarted."""
 
 
 class _Slot:
-    """One place for a worker process."""
+    """The state of one worker in the pool, which persists when its process is restarted."""
 
     def __init__(self, index: int, count: int) -> None:
         self.index = index
@@ -56,17 +56,21 @@ class _Slot:
 
 
 class HashlibWorkers:
-    """`count` worker processes; use as an async context manager, which starts and ends them."""
+    """A pool of `count` mining processes, for any backend. Use it as an async context manager to start and stop it."""
 
     def __init__(self, count: int, backend: Backend = Backend.HASHLIB) -> None:
-        """Cheap. ValueError unless 1 <= count <= WORKERS_MAX; ModuleNotFoundError as `backends.chosen`."""
+        """Configure the pool without starting it.
+
+        Raises ValueError unless `count` is 1 to `WORKERS_MAX`, and ModuleNotFoundError if the backend is not
+        installed.
+        """
         if not 1 <= count <= WORKERS_MAX:
             raise ValueError(f"mining workers: expected 1 to {WORKERS_MAX}, got {count}")
         self._slots = [_Slot(index, count) for index in range(count)]
         self.backend = chosen(backend)
         self._is_named = backend is not Backend.AUTO
         self.backend_failure: str | None = None
-        """Why the backend that was asked for by name does not work, so that the workers search in Python."""
+        """The error message if an explicitly configured backend failed and the workers fell back to `hashlib`."""
         self._tasks: list[asyncio.Task[None]] = []
         self._job = STOP
         self._jobs = 0
@@ -76,12 +80,12 @@ class HashlibWorkers:
 
     @property
     def hashes_per_second(self) -> float:
-        """Speed of all workers by their latest reports; 0 before the first."""
+        """The combined hash rate from each worker's latest report, or 0 before any has reported."""
         return sum(slot.hashes_per_second for slot in self._slots)
 
     @property
     def process_ids(self) -> tuple[int, ...]:
-        """Ids of the processes that run now."""
+        """The PIDs of the running worker processes."""
         return tuple(slot.process.pid for slot in self._slots if slot.process is not None)
 
     async def __aenter__(self) -> Self:
@@ -103,10 +107,10 @@ class HashlibWorkers:
         await self.close()
 
     async def mine(self, prefix: bytes, target: int) -> int:
-        """Return a nonce that gives the 152-byte `prefix` a hash below `target`.
+        """Return a nonce that gives the 152-byte header `prefix` a hash below `target`.
 
-        Cancelling the call stops the search within one chunk. Raises WorkersBusy when a call is under way,
-        MinerBroken when no worker stays alive.
+        Cancelling the call stops the search within about 30 ms. Raises WorkersBusy if another call is
+        running, and MinerBroken if all workers keep crashing.
         """
         if self._found is not None:
             raise WorkersBusy("mine: expected one call at a time, got a second one; cancel the first")
@@ -121,7 +125,7 @@ class HashlibWorkers:
             self._give(STOP)
 
     async def close(self) -> None:
-        """End all workers; doing it again does nothing."""
+        """Stop all worker processes. Idempotent."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -137,7 +141,7 @@ class HashlibWorkers:
             self._send(slot)
 
     def _send(self, slot: _Slot) -> None:
-        """Give the slot's process the present job, from its own part of the nonce space."""
+        """Send the current job to one worker, starting at that worker's part of the nonce space."""
         job = self._job
         if slot.process is None or slot.process.stdin is None or slot.process.stdin.is_closing():
             return
@@ -146,7 +150,7 @@ class HashlibWorkers:
         slot.process.stdin.write(frame.encode())
 
     async def _serve(self, slot: _Slot) -> None:
-        """Read the slot's reports; start its process again whenever it ends."""
+        """Read one worker's reports, and restart its process whenever it exits."""
         while slot.process is not None and slot.process.stdout is not None:
             try:
                 report = Report.decode(await slot.process.stdout.readexactly(REPORT.size))
@@ -158,7 +162,7 @@ class HashlibWorkers:
                 await self._restart(slot, slot.process)
 
     def _on_task_end(self, task: asyncio.Task[None]) -> None:
-        """A fault in this module must not leave a call waiting for ever."""
+        """Pass an unexpected error in a reader task on to the pending `mine` call, which would otherwise hang."""
         error = None if task.cancelled() else task.exception()
         if error is not None and self._found is not None and not self._found.done():
             self._found.set_exception(error)
@@ -208,7 +212,7 @@ class HashlibWorkers:
         self._send(slot)
 
     def _check_alive(self) -> None:
-        """Fail the call that waits when nobody is left to answer it."""
+        """Fail the pending `mine` call if every worker has crashed too often to be restarted."""
         gone = all(slot.crashes > CRASHES_IN_A_ROW_MAX for slot in self._slots)
         if gone and self._found is not None and not self._found.done():
             self._found.set_exception(
@@ -221,7 +225,7 @@ class HashlibWorkers:
         if self.backend is not Backend.HASHLIB:
             folders.append(
                 str(compiler_folder(self.backend))
-            )  # without site-packages a worker starts in no time
+            )  # workers skip site-packages (-S) to start quickly
             arguments.append(self.backend.value)
         environment["PYTHONPATH"] = os.pathsep.join(folders)
         slot.process = await asyncio.create_subprocess_exec(
@@ -234,20 +238,20 @@ class HashlibWorkers:
 
 
 async def _end(process: Process) -> int:
-    """Let a worker end by closing its input, kill it otherwise; return its exit status."""
+    """Stop a worker by closing its input, kill it if it does not exit in time, and return its exit status."""
     if process.stdin is not None:
         process.stdin.close()
     try:
         async with asyncio.timeout(END_SECONDS):
             return await _drained(process)
     except TimeoutError:
-        # Only now: killing a process that has ended already would take its exit status from the loop.
+        # Kill only as a last resort: signalling a process that has exited can make asyncio lose its status.
         with suppress(ProcessLookupError):
             process.kill()
         return await _drained(process)
 
 
 async def _drained(process: Process) -> int:
-    """Read the output to its end, so that the transport closes, and return the exit status."""
+    """Read a process's output to the end, so that its transport closes, and return its exit status."""
     await process.communicate()
     return await process.wait()

@@ -1,8 +1,8 @@
-"""Which addresses belong together: the network group of a host, and how far it can be reached from.
+"""Classifies peer addresses by network group and by scope (loopback, private or public).
 
-Owns the rules about hosts as text. An attacker has many addresses of one network cheaply and addresses of many
-networks dearly, so whatever is shared out (places in the address book, connections) is shared out by group.
-Loopback and private addresses are groups of their own: a test network or an office has no other kind.
+An attacker can cheaply get many addresses in one network, but not in many networks. As in Bitcoin, address
+book slots and connections are therefore rationed by group. Each loopback or private address is a group of its
+own, because a test network or an office has no other kind.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
 
 GROUP_BITS: Final = {4: 16, 6: 32}
-"""Leading bits that make a public network group, by IP version."""
+"""Prefix length that defines the network group of a public address, by IP version."""
 
 _CACHED: Final = 8_192
 
 
 class Reach(IntEnum):
-    """From where an address can be reached, nearest first."""
+    """The scope of an IP address, ordered from narrowest to widest."""
 
     LOOPBACK = 0
     PRIVATE = 1
@@ -28,7 +28,7 @@ class Reach(IntEnum):
 
 @lru_cache(maxsize=_CACHED)
 def canonical_host(host: str) -> str | None:
-    """Return the one spelling of a numeric unicast address; None for names and what nobody can dial."""
+    """Return the normalised form of a unicast IP address, or None for a host name or an undialable address."""
     try:
         address: IPv4Address | IPv6Address = ip_address(host)
     except ValueError:
@@ -44,7 +44,7 @@ def canonical_host(host: str) -> str | None:
 
 @lru_cache(maxsize=_CACHED)
 def reach_of(host: str) -> Reach | None:
-    """Return how far a numeric address reaches; None for names and what nobody can dial."""
+    """Return whether an IP address is loopback, private or public. None for a host name or an undialable address."""
     numeric = canonical_host(host)
     if numeric is None:
         return None
@@ -56,7 +56,7 @@ def reach_of(host: str) -> Reach | None:
 
 @lru_cache(maxsize=_CACHED)
 def network_group(host: str) -> str:
-    """Return the /16 (IPv4) or /32 (IPv6) of a public address, and any other host itself."""
+    """Return the /16 (IPv4) or /32 (IPv6) of a public address. Any other host is its own group."""
     if reach_of(host) is not Reach.PUBLIC:
         return canonical_host(host) or host
     address = ip_address(canonical_host(host) or host)
@@ -64,10 +64,11 @@ def network_group(host: str) -> str:
 
 
 def may_tell(source: str, host: str) -> bool:
-    """Tell whether a peer at `source` has any business to name `host`.
+    """Return whether to accept the address `host` when a peer at `source` advertises it.
 
-    Nobody on the internet names addresses of private networks or of this machine, nobody in a private network those
-    of this machine. Names are taken from the operator only: whoever answers for a name chooses what is dialed.
+    A peer may not advertise an address of narrower scope than its own, such as a private address from the
+    internet. Host names are accepted only from the operator, because their DNS owner could direct the node
+    anywhere.
     """
     near, far = reach_of(source), reach_of(host)
     return near is not None and far is not None and far >= near

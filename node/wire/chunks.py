@@ -1,7 +1,7 @@
-"""Filling frames: how many statements of a body, or of an answer, one frame takes, and how many image files.
+"""Fills reply messages with as many statements or image files as fit into one frame.
 
-Those of statements are filled up to `CHUNK_BYTES`, above which one statement of the largest size still fits; only the leaves
-of an unusually long body make a larger frame.
+Frames of statements are filled up to `CHUNK_BYTES`, which always leaves space for one statement of the
+largest size. Only the statement hashes of an unusually long body can make a frame larger.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from .messages import BodyChunk, Files, GetFiles, Statements
 from .object_frames import LENGTH_BYTES, join_objects
 
 _PREFIX_BYTES = 5
-"""Largest length prefix of an item, and of the array that holds the items."""
+"""Largest MessagePack length prefix of one item, and of the array around the items."""
 
 
 def cut_body_chunk(
     *, block_hash: bytes, leaves: Sequence[bytes], byte_count: int, statements: Sequence[bytes], start: int
 ) -> BodyChunk:
-    """Return the largest chunk of a body that begins with statement `start`.
+    """Return the largest chunk of a block's body that starts at statement index `start` and fits in a frame.
 
-    `statements` are those of the whole body, `leaves` all of them or none (as `GetBody.with_leaves` asked for).
-    ValueError when `start` is past the last statement.
+    `statements` is the whole body. `leaves` has the hashes of all statements if `GetBody.with_leaves` asked
+    for them, and is otherwise empty. Raises ValueError if `start` is past the last statement.
     """
     if start and start >= len(statements):
         raise ValueError(f"start: expected less than {len(statements)}, got {start}")
@@ -45,13 +45,13 @@ def cut_body_chunk(
 
 
 def cut_statements(statements: Sequence[bytes]) -> Statements:
-    """Return the first of the encoded `statements`, as many as one frame holds."""
+    """Return a message with as many of the leading `statements` as fit in one frame."""
     budget = CHUNK_BYTES - len(encode(Statements(statements=())))
     return Statements(statements=tuple(statements[: min(_fitting(statements, 0, budget), MAX_INVENTORY)]))
 
 
 def _fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
-    """Return how many items from `start` on fit into a budget, with the longest prefixes."""
+    """Return how many items from index `start` fit in `budget_bytes`, assuming the longest length prefixes."""
     left = budget_bytes - _PREFIX_BYTES
     count = 0
     for position in range(start, len(items)):
@@ -63,7 +63,7 @@ def _fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
 
 
 def cut_files(asked: GetFiles, read: Callable[[bytes], bytes | None]) -> Files:
-    """Return the answer to a request for image files; `read` returns those that are here."""
+    """Build the reply to a request for image files. `read` returns a file by hash, or None if it is missing."""
     found: list[bytes] = []
     names: list[bytes] = []
     room = MAX_FILE_CHUNK_BYTES

@@ -1,7 +1,7 @@
-"""Frames: one type byte, then the canonical MessagePack positional array of the message's fields.
+"""Encodes and decodes frames: one type byte, then the message's fields as a canonical MessagePack array.
 
-Order of the checks on a received frame: known type, size limit of the type, canonical form, fields. Nothing is
-parsed before its size is known to be allowed.
+A received frame is checked in this order: known type, the type's size limit, canonical encoding, field
+values. Nothing is parsed until its size is known to be allowed.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ def _bounds(message: type[Any]) -> tuple[int, int]:
 
 
 _BOUNDS: Final = {message: _bounds(message) for message in BY_TYPE}
-"""By type: the most elements that an array of its frames can have, and the most arrays in each other."""
+"""Decoding limits for each message type: the longest array and the deepest nesting of arrays."""
 
 
 def encode(message: Message) -> bytes:
-    """Return the frame of a message.
+    """Encode a message as a frame.
 
     Raises:
-        ValueError: a field is out of its shape or the frame above its type's limit; nothing may send it.
+        ValueError: a field is invalid, or the frame exceeds the size limit of its type.
     """
     spec = BY_TYPE[type(message)]
     try:
@@ -45,14 +45,14 @@ def encode(message: Message) -> bytes:
 
 
 def disconnect_frame(reason: str, detail: str = "") -> bytes:
-    """Return the frame of a Disconnect; both texts are cut and cleaned so that it can always be sent."""
+    """Encode a Disconnect message. Both texts are sanitised and truncated, so this never fails."""
     return encode(
         Disconnect(reason=_plain(reason, MAX_REASON_BYTES), detail=_plain(detail, MAX_DETAIL_BYTES))
     )
 
 
 def frame_spec(frame: bytes) -> MessageSpec:
-    """Return the table row of a received frame after checking its type and size, without parsing it.
+    """Check a received frame's type and size without parsing it, and return the specification of its type.
 
     Raises:
         PeerFault: unknown-message or oversized-message.
@@ -70,14 +70,14 @@ def frame_spec(frame: bytes) -> MessageSpec:
 
 
 def decode_fields(spec: MessageSpec, frame: bytes) -> Message:
-    """Decode a frame that passed `frame_spec`; DecodeError when it is not the canonical form of its type."""
+    """Decode a frame that `frame_spec` has accepted. Raises DecodeError if its content is invalid."""
     max_items, depth = _BOUNDS[spec.message]
     value = unpack(frame[1:], max_bytes=spec.max_bytes, max_items=max_items, max_depth=depth)
     return cast("Message", take_fields(spec.message, value, spec.name))
 
 
 def decode(frame: bytes) -> Message:
-    """Decode one frame; PeerFault on its type or size, DecodeError on its content."""
+    """Decode one frame. Raises PeerFault for a bad type or size, and DecodeError for invalid content."""
     return decode_fields(frame_spec(frame), frame)
 
 

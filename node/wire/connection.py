@@ -1,7 +1,8 @@
-"""One proven connection: whole messages in and out, with bounded queues and a deadline for everything.
+"""An authenticated connection to a peer, which sends and receives whole messages.
 
-Owns the writer and ping tasks of a WebSocket and the `Session` that judges its traffic. It answers pings,
-refuses what the table forbids, and ends with a typed error; what messages mean is not its business.
+A `Connection` wraps a WebSocket with a bounded send queue, a writer task, a ping task and timeouts. Its
+`Session` rejects frames that break the protocol. Pings are answered here; all other messages go to the
+caller. Every way in which the connection can end is reported as a `WireError`.
 """
 
 from __future__ import annotations
@@ -29,24 +30,25 @@ from .messages import Disconnect, HandshakeRole, Message, Ping, Pong
 from .session import Session
 
 WebSocket = web.WebSocketResponse | aiohttp.ClientWebSocketResponse
-"""Either end of aiohttp's WebSocket."""
+"""An aiohttp WebSocket, on either the server or the client side."""
 
 MAX_WEBSOCKET_BYTES: Final = MAX_FRAME_BYTES + 1
-"""aiohttp's `max_msg_size`, which refuses messages of this size and above."""
+"""The value for aiohttp's `max_msg_size`, which rejects messages of this size or larger."""
 
 PROBE_POLL_SECONDS: Final = 0.05
-"""A probe of a connection that is busy looks again this often, once its time would be over."""
+"""How often `Connection.probe` checks whether the peer has sent anything."""
 
 SURELY_WAITED_SECONDS: Final = 0.0002
-"""A frame that took longer to come was waited for, so that everybody else had a turn meanwhile."""
+"""If receiving a frame took at least this long, the reader must have yielded to other tasks meanwhile."""
 
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
 
 class Connection:
-    """A connection to a proven peer. Use it as an async context manager, or `close` it.
+    """A connection to an authenticated peer. Use it as an async context manager, or call `close`.
 
-    One task at a time may `receive`; any number may `send`. After the first error every call raises it.
+    Only one task at a time may `receive`; any number may `send`. After the first error, every call raises
+    that error.
     """
 
     def __init__(
@@ -59,15 +61,15 @@ class Connection:
         timeouts: Timeouts,
         release: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Take over an upgraded and proven WebSocket; needs a running loop.
+        """Take over a WebSocket whose handshake has succeeded. Needs a running event loop.
 
-        `release` is awaited once after the close, for what the connection alone uses.
+        `release` is awaited once after closing, to free resources that only this connection uses.
         """
         self.peer = peer
         self.remote = remote
-        """Address and port of the other end of the socket."""
+        """The peer's IP address and port."""
         self.session = Session(time.monotonic(), peer.version)
-        """Counters and round-trip time; for reading only."""
+        """The protocol state, with traffic counters and round-trip times. Callers must not modify it."""
         self._websocket = websocket
         # Kept, because aiohttp forgets its transport when the peer is gone.
         self._socket: socket.socket = websocket.get_extra_info("socket")
@@ -77,7 +79,7 @@ class Connection:
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
         self._waited_seconds = 0.0
-        """How long this node waited for frames: a peer is not to blame for what this node did not read."""
+        """Time spent waiting for frames. Ping timeouts use it, so our own delays never count against the peer."""
         self._waited_before_ping = 0.0
         self._listens_since: float | None = None
         self._last_wait_seconds = 0.0
@@ -87,7 +89,7 @@ class Connection:
         self._failure: WireError | None = None
         self._closing: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[WireError] | None = None
-        """Of a peer that was silent."""
+        """The task that closes the connection after an idle timeout, kept so that it is not garbage collected."""
         self._silence = Deadline(timeouts.idle_seconds, self._on_silence)
         self._sending = Deadline(timeouts.send_seconds, self._on_stuck)
         self._tasks = [
@@ -104,16 +106,16 @@ class Connection:
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes of the frames that wait, the one that is being sent among them."""
+        """Total size of the frames in the send queue, including the one being sent."""
         return self._queued_bytes
 
     @property
     def failure(self) -> WireError | None:
-        """Why the connection ended; None while it is open."""
+        """The error that ended the connection, or None while it is open."""
         return self._failure
 
     def ended_by(self, error: WireError) -> bool:
-        """Whether this is what ended the connection, and not something that came after it or from elsewhere."""
+        """Return whether `error` is the one that ended this connection, and not a later or unrelated one."""
         return self._failure is not None and self._failure.args == error.args
 
     async def __aenter__(self) -> Self:
@@ -130,14 +132,14 @@ class Connection:
             await self.close()
 
     async def receive(self) -> Message:
-        """Return the peer's next message; pings and pongs are dealt with here.
+        """Return the peer's next message. Pings and pongs are handled internally.
 
-        Not calling it stops the reading from the socket: that is the back-pressure on the peer.
+        The socket is read only during this call, so a slow caller applies back-pressure to the peer.
 
         Raises:
-            PeerFault: the peer broke the protocol; the connection is closed.
-            PeerTimeout: it was silent, or did not read, for too long.
-            ConnectionClosed: one side ended the connection, or the path broke.
+            PeerFault: the peer broke the protocol, and the connection has been closed.
+            PeerTimeout: the peer sent nothing, or read nothing, for too long.
+            ConnectionClosed: either side closed the connection, or it was lost.
         """
         while True:
             frame = await self._read_frame()
@@ -153,12 +155,12 @@ class Connection:
                 return message
 
     async def send(self, message: Message) -> None:
-        """Queue a message; waits while the queue is full or the pace of its type is used up.
+        """Queue a message, waiting while the send queue is full or the rate limit for its type is reached.
 
         Raises:
-            PeerTimeout: slow-reader, no room appeared in time.
+            PeerTimeout: slow-reader, if the queue stayed full for too long.
             WireError: the connection has ended.
-            ValueError: the message is out of its limits.
+            ValueError: the message exceeds its limits.
         """
         kind = type(message)
         self._check_open()
@@ -171,7 +173,7 @@ class Connection:
         self._put(frame)
 
     async def drained(self) -> None:
-        """Wait until nothing waits to be sent; raises WireError when the connection has ended."""
+        """Wait until the send queue is empty. Raises WireError if the connection has ended."""
         self._check_open()
         while self._queued_bytes:
             self._room.clear()
@@ -179,7 +181,7 @@ class Connection:
             self._check_open()
 
     def offer(self, message: Message) -> bool:
-        """Queue a message if nothing has to be waited for; False, and nothing done, where `send` waits or raises."""
+        """Queue a message only if the queue is empty and `send` would neither wait nor raise. Return whether it did."""
         if self._failure is not None or self._queued_bytes:
             return False
         now = time.monotonic()
@@ -211,7 +213,7 @@ class Connection:
             raise self._fail(self._slow_reader()) from None
 
     async def probe(self, seconds: float) -> None:
-        """Ask for a sign of life, and end the connection when none comes within some seconds of listening."""
+        """Ping the peer, and drop the connection if no frame arrives within `seconds` of time spent reading."""
         try:
             if not self.session.awaits_pong:
                 self._waited_before_ping = self._waited_seconds
@@ -227,16 +229,16 @@ class Connection:
             await asyncio.sleep(PROBE_POLL_SECONDS)
 
     def _listened_seconds(self) -> float:
-        """Return for how long this node waited for frames so far, which it does not while it is busy with others."""
+        """Return the total time spent waiting for the peer's frames, excluding time when this node was not reading."""
         since = self._listens_since
         return self._waited_seconds + (0.0 if since is None else time.monotonic() - since)
 
     async def close(self, reason: str = Reason.DONE, detail: str = "") -> None:
-        """Send what is queued and a Disconnect, then close, within `Timeouts.close_seconds`. Idempotent."""
+        """Flush the send queue, send a Disconnect and close, all within `Timeouts.close_seconds`. Idempotent."""
         await self._end(ConnectionClosed(reason, detail or "this node closed the connection"))
 
     def give_up(self) -> None:
-        """Cut the connection to a peer that does not read, and free what waits for it at once."""
+        """Drop the connection to a peer that is not reading, and free its send queue immediately."""
         text = f"expected a peer that reads, got {self._queued_bytes} bytes that wait while memory is short"
         self._drop_queue()
         self._fail(PeerTimeout(Reason.SLOW_READER, text))
@@ -251,7 +253,7 @@ class Connection:
 
     async def _read_frame(self) -> bytes:
         if self._last_wait_seconds < SURELY_WAITED_SECONDS:
-            # Frames that are here already are handed over without waiting: everybody else gets a turn between two.
+            # Buffered frames arrive without suspending, so yield to keep one peer from starving other tasks.
             await asyncio.sleep(0)
         self._check_open()
         self._listens_since = waiting_since = time.monotonic()
@@ -272,13 +274,13 @@ class Connection:
         self._fail(self._slow_reader())
 
     def _on_silence(self) -> None:
-        """Say goodbye; the reader sees the end, and says why."""
+        """Start closing the connection after an idle timeout. The pending `receive` then raises the error."""
         idle_seconds = self._timeouts.idle_seconds
         silent = PeerTimeout(Reason.IDLE_TIMEOUT, f"expected a message within {idle_seconds:g} s, got none")
         self._ending = asyncio.create_task(self._end(silent), name="wire silence")
 
     def _end_of(self, received: aiohttp.WSMessage) -> WireError:
-        """Return what a WebSocket message that is no frame of ours means."""
+        """Return the error for a WebSocket message that is not binary, such as text, an error or a close."""
         if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
             return PeerFault(
                 Reason.UNEXPECTED_MESSAGE, f"expected a binary WebSocket message, got {received.type.name}"
@@ -313,13 +315,13 @@ class Connection:
                 await self._work.wait()
                 continue
             frame = self._queue.popleft()
-            self._sending.begin()  # its end cuts the socket, which ends the sending
+            self._sending.begin()  # on timeout the socket is shut down, which aborts the send
             try:
                 await self._websocket.send_bytes(frame)
             except _SEND_ERRORS as error:
                 traceback.clear_frames(
                     error.__traceback__
-                )  # aiohttp keeps the error, and with it what was sent
+                )  # aiohttp keeps the error, whose traceback would keep the frame
                 frame = b""
                 self._fail(ConnectionClosed(Reason.CONNECTION_LOST, f"the connection broke: {error}"))
                 return
@@ -354,7 +356,7 @@ class Connection:
             self._fail(ConnectionClosed(Reason.CONNECTION_LOST, f"{task.get_name()} failed: {error}"))
 
     def _fail(self, failure: WireError) -> WireError:
-        """Cut the socket without waiting: `receive` wakes up by it, waiting senders by the event."""
+        """Record the failure and shut the socket down at once, which wakes up `receive` and all waiting senders."""
         self._failure = self._failure or failure.again()
         self._room.set()
         self._cut()
@@ -365,7 +367,7 @@ class Connection:
             self._socket.shutdown(socket.SHUT_RDWR)
 
     async def _end(self, failure: WireError) -> WireError:
-        """Close for `failure` unless it is closed already; return the failure that came first."""
+        """Close the connection because of `failure`, unless it is already closed. Return the first failure."""
         if self._closing is None:
             in_order = self._failure is None
             self._failure = self._failure or failure.again()
@@ -391,17 +393,17 @@ class Connection:
                     await asyncio.wait((writer,))
                     await self._websocket.close()
         except TimeoutError:
-            pass  # the cut below is the answer
+            pass  # the socket is shut down below
         finally:
             self._cut()
             self._silence.close()
             writer.cancel()
             await asyncio.wait(self._tasks)
             self._sending.close()
-            self._drop_queue()  # what refers to this connection is a circle, which lives until it is searched for
+            self._drop_queue()  # reference cycles keep this object alive until the next collection
             if self._release is not None:
                 await self._release()
-        ended, self._tasks = self._tasks, []  # a task keeps where it was cancelled, and that what was sent
+        ended, self._tasks = self._tasks, []  # a cancelled task's traceback would keep sent frames alive
         for task in ended:
             if not task.cancelled():
                 task.result()

@@ -1,7 +1,8 @@
-"""A time limit that begins and ends with every frame, at the cost of two assignments.
+"""A timeout that is cheap enough to restart for every frame.
 
-Owns one timer that is left running: it looks whether time is up when it goes off, and otherwise waits for the rest.
-asyncio's own timeouts make and cancel a timer each time, which costs more than some frames do.
+asyncio's timeouts create and cancel a timer on each use, which costs more than handling a small frame. Here,
+starting and stopping only assign a variable. One timer keeps running, and when it fires early it is
+rescheduled for the remaining time.
 """
 
 from __future__ import annotations
@@ -11,12 +12,12 @@ from collections.abc import Callable
 
 
 class Deadline:
-    """A time limit that is cheap to restart. Needs a running loop; `close` it in the end."""
+    """A timeout that is cheap to restart. It needs a running event loop, and must be closed after use."""
 
     __slots__ = ("_due", "_loop", "_on_due", "_seconds", "_timer")
 
     def __init__(self, seconds: float, on_due: Callable[[], None]) -> None:
-        """Call `on_due`, once, whenever `seconds` pass between a `begin` and the next `begin` or `end`."""
+        """Call `on_due` once whenever `seconds` pass after a `begin` without another `begin` or `end`."""
         self._seconds = seconds
         self._on_due = on_due
         self._loop = asyncio.get_running_loop()
@@ -24,17 +25,17 @@ class Deadline:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self) -> None:
-        """Let the time run from now on."""
+        """Start the countdown, or restart it if it is running."""
         self._due = self._loop.time() + self._seconds
         if self._timer is None:
             self._timer = self._loop.call_at(self._due, self._look)
 
     def end(self) -> None:
-        """Let no time run."""
+        """Stop the countdown, leaving the timer in place for the next `begin`."""
         self._due = None
 
     def close(self) -> None:
-        """Let no time run, and leave no timer behind."""
+        """Stop the countdown and cancel the underlying timer."""
         self._due = None
         if self._timer is not None:
             self._timer.cancel()

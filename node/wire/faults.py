@@ -1,7 +1,7 @@
-"""Why a connection was not made, or ended: reason codes and typed errors.
+"""The reason codes and exceptions for peer connections that fail or end.
 
-Owns names only. `misbehaviour` tells the peer book whether the peer broke the protocol (and may be punished)
-or merely is of no use here; nothing is punished in this package.
+An exception's `misbehaviour` flag says whether the peer broke the protocol and may be penalised, or was
+merely slow, unreachable or incompatible. Penalties are applied outside this package.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Self
 
 
 class Reason(StrEnum):
-    """Codes that a Disconnect carries and that errors are told apart by."""
+    """Why a connection ended. These codes are sent in Disconnect messages and identify each `WireError`."""
 
     DONE = "done"
     SHUTDOWN = "shutdown"
@@ -26,7 +26,7 @@ class Reason(StrEnum):
     UNEXPECTED_MESSAGE = "unexpected-message"
     UNSOLICITED_REPLY = "unsolicited-reply"
     RATE_LIMIT = "rate-limit"
-    # the peer or the path is too slow, or gone
+    # the peer or the network is too slow, or gone
     SLOW_READER = "slow-reader"
     IDLE_TIMEOUT = "idle-timeout"
     PING_TIMEOUT = "ping-timeout"
@@ -44,7 +44,7 @@ class Reason(StrEnum):
 
 
 class WireError(Exception):
-    """Base of all: `reason` is a `Reason` (or a peer's own code), `message` says expected, got, what to do."""
+    """Base class of peer connection errors. `reason` is a `Reason` or a code from the peer; `message` explains it."""
 
     misbehaviour = False
 
@@ -61,7 +61,7 @@ class WireError(Exception):
         return " ".join(f"{self.reason}: {self.message}".split())
 
     def again(self) -> Self:
-        """Return the same error as if nobody had raised it: one that is kept must not keep the frames it passed."""
+        """Return a copy without a traceback, so that a stored error does not keep stack frames alive."""
         other = type(self).__new__(type(self), *self.args)
         other.__dict__.update(self.__dict__)
         return other
@@ -74,11 +74,11 @@ class PeerFault(WireError):
 
 
 class PeerTimeout(WireError):
-    """The peer did not read or did not speak in time (slow-reader, idle-timeout, ping-timeout)."""
+    """The peer did not read or send in time (slow-reader, idle-timeout or ping-timeout)."""
 
 
 class ConnectFailed(WireError):
-    """No connection came about: nothing listens there, TLS failed, or it is no facechain node."""
+    """Connecting failed: nothing listens at the address, TLS failed, or the server is not a facechain node."""
 
 
 class ListenFailed(WireError):
@@ -86,7 +86,7 @@ class ListenFailed(WireError):
 
 
 class ConnectionClosed(WireError):
-    """The connection ended; `by_peer` tells whose wish it was (False as well when the path broke)."""
+    """The connection ended. `by_peer` is True if the peer closed it, and False if this node did or it was lost."""
 
     def __init__(self, reason: str, message: str, *, by_peer: bool = False) -> None:
         super().__init__(reason, message)
@@ -94,7 +94,7 @@ class ConnectionClosed(WireError):
 
 
 class HandshakeError(WireError):
-    """The peer's identity was not accepted."""
+    """The handshake failed, so the peer was not authenticated."""
 
 
 class WrongNetwork(HandshakeError):
@@ -110,7 +110,7 @@ class WrongNetwork(HandshakeError):
 
 
 class VersionMismatch(HandshakeError):
-    """The ranges of protocol versions, each (lowest, highest), do not meet."""
+    """The two nodes have no wire protocol version in common. Each range is (lowest, highest)."""
 
     def __init__(self, *, expected: tuple[int, int], got: tuple[int, int]) -> None:
         super().__init__(
@@ -123,7 +123,7 @@ class VersionMismatch(HandshakeError):
 
 
 class SelfConnection(HandshakeError):
-    """The peer shows this node's own key."""
+    """The peer presented this node's own key, usually because the node dialled itself."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -134,7 +134,7 @@ class SelfConnection(HandshakeError):
 
 
 class AlreadyConnected(HandshakeError):
-    """The peer says that it is a node to which there is a connection; a second one would end that."""
+    """The peer claims the key of a node that is already connected, and a second connection would replace the first."""
 
     def __init__(self, *, node_key: bytes) -> None:
         super().__init__(
@@ -145,7 +145,7 @@ class AlreadyConnected(HandshakeError):
 
 
 class BadHandshakeSignature(HandshakeError):
-    """The peer does not hold the private part of the key that it showed."""
+    """The peer failed to prove that it has the private key for the identity that it claimed."""
 
     misbehaviour = True
 
@@ -157,7 +157,7 @@ class BadHandshakeSignature(HandshakeError):
 
 
 class CertificateMismatch(HandshakeError):
-    """Both ends saw different server certificates: somebody relays the connection."""
+    """The two sides saw different server certificates, so a proxy or an attacker is intercepting TLS."""
 
     def __init__(self, *, expected: bytes, got: bytes) -> None:
         super().__init__(
@@ -170,7 +170,7 @@ class CertificateMismatch(HandshakeError):
 
 
 class HandshakeProtocolError(HandshakeError):
-    """Something else than the frame that is due in the handshake."""
+    """The peer sent a malformed or out-of-order frame during the handshake."""
 
     misbehaviour = True
 

@@ -1,8 +1,7 @@
-# ruff: noqa: D102 - the methods of the shapes are described once, in `Field`
-"""The shapes that a message's fields can have, as data: how each is packed, checked and bounded.
+"""The field types of wire messages. Each one defines how a value is encoded, validated and limited in size.
 
-A message annotates its fields with these (`Annotated[int, Uint(64)]`); `codec` reads the annotations. Taking a
-field refuses every value outside its shape with DecodeError, putting one never produces such a value.
+A message class annotates its fields with them, as in `Annotated[int, Uint(64)]`, and `codec` reads the
+annotations. Values are validated both when decoding and when encoding, and an invalid one raises DecodeError.
 """
 
 from __future__ import annotations
@@ -21,25 +20,25 @@ _LENGTH_BYTES = 5
 
 
 class Field(Protocol):
-    """One shape: `put` and `take` are inverse to each other."""
+    """The interface of a message field's type. `put` converts a value for encoding, and `take` reverses it."""
 
     @property
     def max_bytes(self) -> int:
-        """Most bytes of the packed field."""
+        """Largest possible size of the encoded field."""
 
     @property
     def max_items(self) -> int:
-        """Most elements of the arrays within the field."""
+        """Most elements in any array within the field."""
 
     @property
     def depth(self) -> int:
-        """Arrays within each other that the field is made of."""
+        """Number of nested array levels in the encoded field."""
 
     def put(self, value: Any) -> object:
-        """Return what is packed for `value`."""
+        """Convert `value` to the plain form that MessagePack encodes."""
 
     def take(self, value: object, name: str) -> Any:
-        """Return the value for what was unpacked; DecodeError when it is none of this shape."""
+        """Convert a decoded MessagePack value to the field's type. Raises DecodeError if it is invalid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +193,7 @@ class Flag:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """One of the numbers of `values`, below 128."""
+    """A member of the enumeration `values`, whose numbers must be below 128."""
 
     values: type[IntEnum]
 
@@ -248,7 +247,7 @@ _FIELDS: dict[type[Any], tuple[tuple[str, Field], ...]] = {}
 
 
 def fields_of(cls: type[Any]) -> tuple[tuple[str, Field], ...]:
-    """Return (name, shape) of every field of an annotated dataclass, in wire order."""
+    """Return (name, field type) for every field of an annotated dataclass, in wire order."""
     if cls not in _FIELDS:
         hints = get_type_hints(cls, include_extras=True)
         _FIELDS[cls] = tuple(
@@ -258,23 +257,23 @@ def fields_of(cls: type[Any]) -> tuple[tuple[str, Field], ...]:
 
 
 def array_bytes(cls: type[Any]) -> int:
-    """Return the most bytes that the packed array of a dataclass can take."""
+    """Return the largest possible encoded size of an annotated dataclass."""
     return 1 + sum(field.max_bytes for _, field in fields_of(cls))
 
 
 def put_fields(value: Any) -> list[object]:
-    """Return the positional array of a dataclass value; DecodeError when a field is out of its shape."""
+    """Convert an annotated dataclass to a list for encoding. Raises DecodeError if a field is invalid."""
     items: list[object] = []
     for name, field in fields_of(type(value)):
         item = field.put(getattr(value, name))
-        # What this node's own decoder would refuse must not leave it: the peer would call it misbehaviour.
+        # Never send what our own decoder would reject: the peer would count it as misbehaviour.
         field.take(list(item) if isinstance(item, tuple) else item, name)
         items.append(item)
     return items
 
 
 def take_fields(cls: type[Any], value: object, name: str) -> Any:
-    """Return the dataclass value of an unpacked positional array."""
+    """Build an annotated dataclass from a decoded array. Raises DecodeError if a field is invalid."""
     fields = fields_of(cls)
     items = as_array(value, name, len(fields))
     return cls(
@@ -286,7 +285,7 @@ def take_fields(cls: type[Any], value: object, name: str) -> Any:
 
 
 def _prefix(size: int) -> int:
-    """Bytes of the length prefix of a byte string (text shorter than 32 bytes has one less)."""
+    """Return the size of MessagePack's length prefix for a byte string. Text under 32 bytes needs one less."""
     if size < 1 << 8:
         return 2
     return 3 if size < 1 << 16 else _LENGTH_BYTES

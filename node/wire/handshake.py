@@ -1,8 +1,9 @@
-"""The identity handshake: who is at the other end, and is it the end of the same TLS connection?
+"""The handshake that authenticates both nodes and binds their identities to the TLS connection.
 
-Both sides send a Hello, then a Proof: a signature over both Hellos (nonces, keys, network, versions, roles) and
-the hash of the server's TLS certificate as this side knows it. A relay that ends TLS has a certificate of its
-own, so the two hashes differ and each side refuses by itself. `Handshake` is sans-I/O and serves both roles.
+Each side sends a Hello and then a Proof. The Proof is a signature over both Hellos (nonces, keys, network,
+versions and roles) and the hash of the server's TLS certificate as that side saw it. A man in the middle must
+use its own certificate, so the hashes differ and both sides refuse. `Handshake` is sans-I/O and implements
+both roles.
 
     initiator  Hello ─────────────►
                ◄───────────── Hello  responder
@@ -37,7 +38,7 @@ from .faults import (
 from .messages import Disconnect, HandshakeRole, Hello, Message, Proof, Service
 
 PROTOCOL_VERSIONS: Final = (1, 4)
-"""Lowest and highest version of the wire protocol (draft numbers) that this code speaks."""
+"""The lowest and highest wire protocol versions that this software supports."""
 
 _PURPOSE: Final = {
     HandshakeRole.INITIATOR: Purpose.HANDSHAKE_INITIATOR,
@@ -51,28 +52,31 @@ _OTHER: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalNode:
-    """What this node tells about itself."""
+    """This node's identity and the details that it announces in a handshake."""
 
     key: NodeKey
     network_id: bytes
     user_agent: str
     listen_port: int = 0
-    """0: takes no connections."""
+    """The port on which this node accepts peers, or 0 if it accepts none."""
     services: Service = Service.BODIES | Service.RELAY
     versions: tuple[int, int] = PROTOCOL_VERSIONS
     avoids: Callable[[bytes], bool] = lambda _node_key: False
-    """Whether no connection is wanted to the node of a key: then this side proves nothing, so that the other one does not
-    take it for a newer connection."""
+    """Returns True for the key of a node that this node does not want another connection to.
+
+    The handshake then stops before sending a Proof, so that the peer does not replace its existing
+    connection.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandshakeResult:
-    """What a proven peer told about itself."""
+    """The identity and announced details of a peer that completed the handshake."""
 
     node_key: bytes
-    """Its Ed25519 public key (32 bytes): the peer's identity."""
+    """The peer's Ed25519 public key (32 bytes), which is its identity."""
     version: int
-    """Highest version that both speak."""
+    """The highest wire protocol version that both nodes support."""
     user_agent: str
     services: Service
     listen_port: int
@@ -82,14 +86,14 @@ class HandshakeResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HelloReceived:
-    """Event: the peer's Hello was accepted; nothing in it is proven yet."""
+    """Handshake event: the peer's Hello was accepted, but its identity is not authenticated yet."""
 
     hello: Hello
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandshakeDone:
-    """Event: the peer proved its identity. The handshake takes no more frames."""
+    """Handshake event: the peer has proved its identity. No more frames may be passed to the handshake."""
 
     result: HandshakeResult
 
@@ -98,11 +102,11 @@ HandshakeEvent = HelloReceived | HandshakeDone
 
 
 class Handshake:
-    """State machine of one side: feed frames to `receive`, send what `frames_to_send` returns after each step.
+    """One side of the handshake. Pass each frame to `receive`, then send what `frames_to_send` returns.
 
-    `receive` raises a `HandshakeError` when the peer is refused; `frames_to_send` then still holds what the
-    peer needs to understand why. `nonce` is 32 fresh random bytes, `certificate_hash` the SHA-256 of the server's
-    certificate (DER): the responder's own one, or the one that the initiator was shown.
+    If `receive` raises a `HandshakeError`, `frames_to_send` still returns the frames that explain the refusal
+    to the peer. `nonce` must be 32 fresh random bytes. `certificate_hash` is the SHA-256 of the server's DER
+    certificate: the responder's own, or the one that the initiator received.
     """
 
     def __init__(
@@ -131,16 +135,16 @@ class Handshake:
             self._outbox.append(self._hello_frame)
 
     def frames_to_send(self) -> list[bytes]:
-        """Return, and forget, the frames that are to be sent now, in order."""
+        """Remove and return the frames that are waiting to be sent, in order."""
         frames = list(self._outbox)
         self._outbox.clear()
         return frames
 
     def receive(self, frame: bytes) -> list[HandshakeEvent]:
-        """Take one frame of the peer.
+        """Process one frame from the peer, and return the resulting events.
 
         Raises:
-            HandshakeError: one of its typed subclasses; the connection is to be closed.
+            HandshakeError: the handshake failed, and the caller must close the connection.
         """
         try:
             return self._receive(frame)
@@ -166,7 +170,7 @@ class Handshake:
 
     def _on_hello(self, hello: Hello) -> list[HandshakeEvent]:
         if self._role is HandshakeRole.RESPONDER:
-            # Sent even to a peer that is refused below, so that it can name both networks or versions.
+            # Sent even if the peer is refused below, so that its error can name both networks or versions.
             self._outbox.append(self._hello_frame)
         if hello.role is not _OTHER[self._role]:
             raise HandshakeProtocolError(
@@ -210,7 +214,7 @@ class Handshake:
         return [HandshakeDone(result=result)]
 
     def _signed_parts(self, peer: Hello, certificate_hash: bytes) -> tuple[bytes, ...]:
-        """Return what both sides sign, each of fixed size, the initiator's part before the responder's."""
+        """Return the fixed-size values that both sides sign, with the initiator's first in each pair."""
         hellos = (self._hello, peer) if self._role is HandshakeRole.INITIATOR else (peer, self._hello)
         initiator, responder = hellos
         return (

@@ -1,8 +1,8 @@
-"""Every limit of the wire and of the node's ports, by name, and `LIMITS`, the one table of them.
+"""The size, count and time limits of peer connections and of the node's ports.
 
-Owns numbers only. Limits that both ends must agree on are part of the protocol draft (`scope` "protocol");
-the others are this node's policy and may differ from node to node. Sizes and rates per message type are in
-`messages.MESSAGES`, next to the types they belong to.
+`LIMITS` lists each constant with its unit and meaning. Limits with scope "protocol" must be the same on all
+nodes. Those with scope "policy" are each node's own choice. The size and rate limits of individual message
+types are in `messages.MESSAGES`.
 """
 
 from __future__ import annotations
@@ -98,39 +98,39 @@ MAX_HTTP_HEADERS: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timeouts:
-    """How long a connection may take over each step, in seconds."""
+    """The timeouts of a peer connection, in seconds."""
 
     connect_seconds: float = 10.0
-    """TCP, TLS and the WebSocket upgrade of an outbound connection, together."""
+    """Time allowed for the TCP connection, TLS and the WebSocket upgrade together, when dialling a peer."""
     handshake_seconds: float = 10.0
-    """From an accepted socket (or a finished upgrade) to a proven identity."""
+    """Time allowed for a peer to prove its identity, from accepting its socket or finishing our upgrade."""
     ping_interval_seconds: float = 30.0
-    """Between two pings; no new one is sent while one is unanswered."""
+    """Time between pings. No new ping is sent while one is unanswered."""
     pong_seconds: float = 120.0
-    """Longest time that this node waits for frames of a peer which leaves a ping unanswered."""
+    """Time allowed for a peer to answer a ping, counting only time that this node spent waiting for its frames."""
     idle_seconds: float = 90.0
-    """Longest silence of a peer while this node is reading."""
+    """Longest time that a peer may send nothing while this node is reading."""
     send_seconds: float = 60.0
-    """Longest time for one frame to leave, or for room in the send queue to appear."""
+    """Time allowed for sending one frame, or for space to become free in the send queue."""
     close_seconds: float = 2.0
-    """For the last queued frames and the closing handshake."""
+    """Time allowed for flushing the send queue and closing the WebSocket."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectionLimits:
-    """How many connections a node holds and how much one of them may queue."""
+    """Limits on the number of inbound connections and on each connection's send queue."""
 
     max_inbound: int = MAX_INBOUND
     max_pending_inbound: int = MAX_PENDING_INBOUND
-    """Accepted sockets whose identity is not proven yet, beside the `max_inbound` proven ones."""
+    """Most inbound sockets that are still in the handshake, in addition to `max_inbound` authenticated ones."""
     max_pending_per_source: int = MAX_PENDING_PER_SOURCE
-    """Of these from one network group."""
+    """Most inbound sockets from one network group that are still in the handshake."""
     send_queue_bytes: int = SEND_QUEUE_BYTES
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Limit:
-    """One row of the table."""
+    """The description of one limit in `LIMITS`. Its `scope` is "protocol" or "policy"."""
 
     name: str
     value: float
@@ -241,4 +241,4 @@ LIMITS: Final[tuple[Limit, ...]] = (
     _policy("http-field", MAX_HTTP_FIELD_BYTES, "bytes", "one HTTP header on either port"),
     _policy("http-headers", MAX_HTTP_HEADERS, "items", "HTTP headers of one request on either port"),
 )
-"""All limits, for the documentation and for the tests that walk them."""
+"""All limits with their meanings, used by the documentation and the tests."""

@@ -1,4 +1,4 @@
-"""Opening a listening TCP socket, the same way for peers and for the HTTP API."""
+"""Opens the listening TCP sockets of the peer port and the HTTP API."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ ANY_IPV6: Final = "::"
 
 
 async def open_socket(host: str, port: int, *, backlog: int) -> socket.socket:
-    """Return a socket that listens at an address, without blocking; `::` takes IPv4, too, where the system can.
+    """Return a non-blocking listening socket. The host `::` also accepts IPv4 if the system supports that.
 
     Raises:
-        OSError: the address is taken or not this machine's.
+        OSError: the address is in use or does not belong to this machine.
     """
     found = await asyncio.get_running_loop().getaddrinfo(
         host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE

@@ -1,7 +1,8 @@
-"""The message set of the wire, and `MESSAGES`: number, size limit, rate and replies of every type.
+"""The messages that peers exchange, and `MESSAGES`, the table of each type's number, limits and replies.
 
-Owns the values and the table. Packing is `codec`'s, order and authority are the handshake's and the protocol
-machines'. Headers, leaves and statements are opaque bytes here: the layers above decode and check them.
+:mod:`.codec` encodes them, and :mod:`.handshake` and :mod:`.session` enforce their order. Headers and
+statements are opaque bytes here, which higher layers decode and validate. A *leaf* is the hash that
+identifies a signed statement, and is also its leaf in the Merkle tree of a block's body.
 """
 
 from __future__ import annotations
@@ -32,34 +33,34 @@ from .fields import (
 
 
 class HandshakeRole(IntEnum):
-    """Who opened the connection."""
+    """A node's side of a connection: the initiator dialled, and the responder accepted."""
 
     INITIATOR = 0
     RESPONDER = 1
 
 
 class Service(IntFlag):
-    """What a node offers. Unknown bits are kept and ignored."""
+    """Flags for the services that a node offers its peers. Unknown bits are kept and ignored."""
 
     NONE = 0
     BODIES = 1
-    """Serves the body of every block from its announced `pruned_below` on."""
+    """The node serves the body of every block from the `pruned_below` height in its `Status` onwards."""
     RELAY = 2
     """Relays statements and blocks."""
 
 
 class Missing(IntEnum):
-    """What a `NotFound` is about."""
+    """The kind of object that a `NotFound` message reports as missing."""
 
     BODY = 0
     STATEMENT = 1
     LEAVES = 2
-    """From version 3 on, since nobody is asked for leaves alone before."""
+    """The reply to a `GetLeaves` for an unknown block. Since wire version 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
-    """First frame of both sides. Its layout stays the same in every version, so that versions can be compared."""
+    """The first handshake message of each side. Its layout never changes, so that versions can be negotiated."""
 
     version_min: U16
     version_max: U16
@@ -68,14 +69,14 @@ class Hello:
     nonce: Annotated[bytes, Fixed(limits.NONCE_BYTES)]
     role: Annotated[HandshakeRole, Choice(HandshakeRole)]
     listen_port: U16
-    """0: takes no connections."""
+    """The port on which the sender accepts peers, or 0 if it accepts none."""
     services: U64
     user_agent: Annotated[str, Text(limits.MAX_USER_AGENT_BYTES)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proof:
-    """Second frame of both sides: the server certificate that this side saw, and its signature over everything."""
+    """The second handshake message: the hash of the TLS certificate that the sender saw, and its signature."""
 
     certificate_hash: Hash
     signature: Annotated[bytes, Fixed(limits.SIGNATURE_BYTES)]
@@ -83,7 +84,7 @@ class Proof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Disconnect:
-    """Last frame before a close: a reason code (`faults.Reason`, others are shown as they are) and a line of text."""
+    """The last message before closing: a reason code (normally a `faults.Reason`) and a line of text."""
 
     reason: Annotated[str, Text(limits.MAX_REASON_BYTES)]
     detail: Annotated[str, Text(limits.MAX_DETAIL_BYTES)] = ""
@@ -91,7 +92,7 @@ class Disconnect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ping:
-    """Are you there?"""
+    """A liveness check, which the peer must answer with a Pong."""
 
     nonce: U64
 
@@ -105,21 +106,22 @@ class Pong:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """What this node's best chain is; sent after the handshake and when it changes much."""
+    """The sender's best chain. It is sent after the handshake and after significant changes."""
 
     tip_hash: Hash
     height: U64
     chainwork: Annotated[bytes, Fixed(limits.CHAINWORK_BYTES)]
-    """Big-endian 256-bit sum of work."""
+    """Cumulative work of the sender's best chain, as a big-endian 256-bit number."""
     pruned_below: U64
-    """Bodies below this height are not served; 0: all are."""
+    """Height below which the sender serves no block bodies, or 0 if it serves all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SendAnnouncements:
-    """How the sender wants to hear of new blocks.
+    """Chooses how the peer announces new blocks to the sender, like Bitcoin's `sendcmpct`.
 
-    With `high_bandwidth` at once and with the leaves; without it with an empty leaves field.
+    With `high_bandwidth`, announcements are sent at once and include the statement hashes. Without it, their
+    `leaves` field is empty.
     """
 
     high_bandwidth: Annotated[bool, Flag()]
@@ -127,7 +129,7 @@ class SendAnnouncements:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Clock:
-    """What time it is at the sender; its first message after the handshake. From version 2 on."""
+    """The sender's current time, sent as its first message after the handshake. Since wire version 2."""
 
     time_ms: U64
 
@@ -145,16 +147,17 @@ class GetHeaders:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Headers:
-    """Sealed headers (224 bytes each) in ascending order; fewer than the limit means there are no more."""
+    """Signed headers (224 bytes each) in ascending order. Fewer than the limit means that there are no more."""
 
     sealed_headers: Annotated[tuple[bytes, ...], Packed(limits.SEALED_HEADER_BYTES, limits.MAX_HEADERS)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetBody:
-    """Ask for the statements of a block from index `start` on; answered by one BodyChunk or one NotFound.
+    """Ask for the statements of a block from index `start` on. The reply is one BodyChunk or one NotFound.
 
-    `with_leaves` asks for the leaves of the whole body too: once per block, unless its announcement had them.
+    `with_leaves` also asks for the hashes of all the block's statements. They are needed once per block,
+    unless its announcement included them.
     """
 
     block_hash: Hash
@@ -164,11 +167,11 @@ class GetBody:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BodyChunk:
-    """Some consecutive statements of a block's body, from index `start` on.
+    """Consecutive statements of a block's body, starting at index `start`.
 
-    The leaves, when asked for, are those of the whole body: they and `byte_count` can be checked against the body
-    root, and each statement of this and later chunks against its leaf. A chunk without leaves holds at least one
-    statement; with them it may hold none, when they fill the frame.
+    If requested, `leaves` has the hashes of all statements of the body. The receiver checks them and
+    `byte_count` against the body root, and can then check each statement of this and later chunks on arrival.
+    A chunk has at least one statement, unless the hashes fill the frame.
     """
 
     block_hash: Hash
@@ -188,10 +191,10 @@ class BodyChunk:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AnnounceBlock:
-    """A new block: sealed header, byte count of its body and its leaves, for rebuilding it from the mempool.
+    """Announces a new block with its statement hashes, so that the receiver can rebuild it from its mempool.
 
-    `leaves` is empty for a body without statements (`byte_count` 0), towards a peer that did not ask for
-    high bandwidth, and for a body of more leaves than fit: then the body is fetched with GetBody.
+    `leaves` is empty if the body is empty (`byte_count` is 0). It is also empty if the peer did not ask for
+    high bandwidth or the hashes do not fit, and the peer then has to request them or the body.
     """
 
     sealed_header: Annotated[bytes, Fixed(limits.SEALED_HEADER_BYTES)]
@@ -201,9 +204,10 @@ class AnnounceBlock:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetLeaves:
-    """Ask for the leaves of a block's body without its statements; answered by one Leaves or one NotFound.
+    """Ask for the hashes of a block's statements, without the statements. The reply is Leaves or NotFound.
 
-    For a block that was announced by its header alone, whose statements are likely to be here. From version 3 on.
+    This is used when a block was announced by its header alone and its statements are probably in the
+    mempool. Since wire version 3.
     """
 
     block_hash: Hash
@@ -211,7 +215,7 @@ class GetLeaves:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Leaves:
-    """All leaves of a block's body; they and `byte_count` can be checked against the body root."""
+    """The hashes of all statements in a block, which can be checked with `byte_count` against its body root."""
 
     block_hash: Hash
     byte_count: U64
@@ -220,28 +224,28 @@ class Leaves:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Inventory:
-    """Leaves of statements that the sender holds and would hand over."""
+    """Announces the hashes of statements that the sender has and can provide."""
 
     leaves: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_INVENTORY)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetStatements:
-    """Ask for statements by leaf; answered by one Statements with those that fit, or one NotFound."""
+    """Ask for statements by hash. The reply is one Statements with as many as fit, or one NotFound."""
 
     leaves: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_INVENTORY)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statements:
-    """Encoded statements: the found ones of a GetStatements, in its order, as many as one frame holds."""
+    """The reply to GetStatements: the encoded statements that were found, in request order, as many as fit."""
 
     statements: Annotated[tuple[bytes, ...], Blobs(limits.MAX_STATEMENT_BYTES, limits.MAX_INVENTORY)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NotFound:
-    """None of what was asked for is here."""
+    """The reply when the sender has none of the requested objects."""
 
     missing: Annotated[Missing, Choice(Missing)]
     hashes: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_INVENTORY)]
@@ -249,7 +253,7 @@ class NotFound:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetAddresses:
-    """Ask for addresses of nodes that take connections."""
+    """Ask for the addresses of nodes that accept connections."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -270,16 +274,16 @@ class Addresses:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareAddresses:
-    """Addresses that nobody asked for: the sender's own, or new ones that it heard of. From version 2 on."""
+    """Unsolicited addresses: the sender's own, or ones that it recently learned. Since wire version 2."""
 
     addresses: Annotated[tuple[Address, ...], Rows(Address, limits.MAX_SHARED_ADDRESSES)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetHeldFiles:
-    """Ask which image files of a block's public batches are there, from image `start` on. From version 4 on.
+    """Ask which image files of a block's public batches the peer has, from index `start`. Since wire version 4.
 
-    The images of these batches are counted through the whole block, from 0 and in the order of their records.
+    The images of all public batches in the block are numbered from 0, in the order of their records.
     """
 
     block_hash: Hash
@@ -288,7 +292,7 @@ class GetHeldFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldFiles:
-    """Answer to GetHeldFiles: one bit an image, the first the highest of its byte; those left out at the end are 0."""
+    """The reply to GetHeldFiles: a bitmap with one bit per image, highest bit first. Omitted trailing bits are 0."""
 
     block_hash: Hash
     start: U32
@@ -297,7 +301,7 @@ class HeldFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GetFiles:
-    """Ask for image files by SHA-256, the first of them from byte `start` on; answered by one Files."""
+    """Ask for image files by SHA-256. `start` is a byte offset into the first file. The reply is one Files."""
 
     files: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_FILES_ASKED)]
     start: U32
@@ -305,10 +309,10 @@ class GetFiles:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Files:
-    """Those of the files asked for that are there and fit, in the same order; possibly none.
+    """The reply to GetFiles: the requested files that the sender has and that fit, in order. It may be empty.
 
-    `size` 0: `data` is the whole files, each behind its length (`node.wire.object_frames`). A file that is too large for
-    that comes alone and in parts: `data` is one, and `size` is that of the whole file.
+    If `size` is 0, `data` contains whole files, each prefixed with its length (`node.wire.object_frames`). A
+    larger file is sent alone and in parts: `data` is then one part, and `size` is the size of the whole file.
     """
 
     files: Annotated[tuple[bytes, ...], Packed(limits.HASH_BYTES, limits.MAX_FILES_ASKED)]
@@ -347,7 +351,7 @@ Message = (
 
 
 class Phase(StrEnum):
-    """When a message may be sent."""
+    """The phase of a connection in which a message type is allowed: the handshake, afterwards, or both."""
 
     HANDSHAKE = "handshake"
     SESSION = "session"
@@ -356,19 +360,19 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MessageSpec:
-    """One row of `MESSAGES`."""
+    """The number, limits and valid replies of one message type."""
 
     number: int
     message: type[Message]
     max_bytes: int
-    """Of the whole frame, type byte included."""
+    """Size limit of the whole frame, including the type byte."""
     per_minute: int
-    """Accepted per minute and connection; as many may come at once."""
+    """Most messages of this type accepted per minute on one connection. This is also the burst size."""
     replies: tuple[type[Message], ...]
-    """Which messages answer this one: exactly one of them, once."""
+    """The message types that can answer this one. Each request gets exactly one reply."""
     phase: Phase
     since: int
-    """Lowest version of the wire protocol that has it."""
+    """The first wire protocol version that has this message type."""
 
     @property
     def name(self) -> str:
@@ -424,9 +428,9 @@ MESSAGES: Final[tuple[MessageSpec, ...]] = (
     _row(0x52, GetFiles, 6000, (Files,), since=4),
     _row(0x53, Files, 6000, since=4),
 )
-"""The final message set of this draft: one row per type."""
+"""The specification of every message type."""
 
 BY_NUMBER: Final[Mapping[int, MessageSpec]] = MappingProxyType({row.number: row for row in MESSAGES})
 BY_TYPE: Final[Mapping[type[Message], MessageSpec]] = MappingProxyType({row.message: row for row in MESSAGES})
 REPLIES: Final[frozenset[type[Message]]] = frozenset(reply for row in MESSAGES for reply in row.replies)
-"""Types that are only valid as an answer."""
+"""Message types that are valid only as the reply to a request."""

@@ -1,6 +1,6 @@
-"""Files one after the other in one body, each behind its length as u32 big-endian.
+"""Packs several files into one message or HTTP body, each prefixed with its length as a big-endian u32.
 
-Owns the form only. Files have no names in it: each is known by its SHA-256.
+No file names are included, because each file is identified by its SHA-256.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ LENGTH_BYTES: Final = 4
 
 
 def join_objects(files: Iterable[bytes]) -> bytes:
-    """Return the files in one body."""
+    """Concatenate the files, each prefixed with its length."""
     return b"".join(part for data in files for part in (len(data).to_bytes(LENGTH_BYTES, "big"), data))
 
 
 def split_objects(body: bytes, *, max_objects: int, max_bytes: int) -> list[bytes]:
-    """Return the files of a body, none of them longer than ``max_bytes``.
+    """Split a body of length-prefixed files, each of at most ``max_bytes``.
 
     Raises:
-        DecodeError: too many files, one that is too long, or a body that ends within one.
+        DecodeError: there are too many files, one is too long, or the body is truncated.
     """
     files: list[bytes] = []
     position = 0

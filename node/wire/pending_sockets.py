@@ -1,8 +1,8 @@
-"""Sockets whose peer did not prove who it is yet: how many, and whose make room.
+"""Limits the inbound sockets that have not completed the handshake yet.
 
-Owns the count by source. One source group holds a part of the places at most; when all are taken, the oldest
-socket of the most crowded group makes room for one of a less crowded group, so that whoever opens sockets
-and says nothing keeps nobody out.
+Each network group may use only some of the slots. When all slots are taken, the oldest socket of the largest
+group is evicted for a newcomer from a smaller group. An attacker who opens idle sockets therefore cannot lock
+others out.
 """
 
 from __future__ import annotations
@@ -13,21 +13,20 @@ from .address_groups import network_group
 
 
 class PendingSockets:
-    """Limits the connections that have not finished their handshake. Tickets are numbers in the order of arrival."""
+    """Allocates slots to inbound sockets that are still in the handshake. Each slot has a ticket number."""
 
     def __init__(self, *, total: int, per_source: int) -> None:
-        """At most `total` places, of which one source group has `per_source` at most."""
+        """Allow at most `total` sockets, and at most `per_source` from one network group."""
         self._total = total
         self._per_source = per_source
         self._groups: dict[int, str] = {}
         self._next = 0
 
     def __len__(self) -> int:
-        """Number of sockets."""
         return len(self._groups)
 
     def admit(self, host: str) -> tuple[int | None, int | None]:
-        """Return a ticket for a socket from `host`, or None, and the ticket of one that must go for it, or None."""
+        """Return (ticket for the new socket or None if refused, ticket of a socket to evict for it or None)."""
         group = network_group(host)
         counts = Counter(self._groups.values())
         if counts[group] >= self._per_source:
@@ -44,5 +43,5 @@ class PendingSockets:
         return self._next, victim
 
     def release(self, ticket: int) -> None:
-        """Give a place back; a ticket that was taken away already is fine."""
+        """Free a socket's slot. Does nothing if the socket was already evicted."""
         self._groups.pop(ticket, None)

@@ -1,4 +1,9 @@
-"""The body of `POST /v1/references`: an author's key, its signature, and references behind the hashes of their files."""
+"""The signed request body of `POST /v1/references`.
+
+A *reference* is a reduced copy of a registered image, with which a node confirms visual matches. The body
+consists of the author's public key, its signature, and the references, each preceded by the file hash of its
+image.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
 from .object_frames import join_objects, split_objects
 
 REFERENCES_MAX: Final = 64
-"""In one request."""
+"""Most reference images in one request."""
 
 _TAG: Final = "facechain/references/v1"
 _KEY_BYTES: Final = 32
@@ -19,13 +24,13 @@ _HEAD_BYTES: Final = _KEY_BYTES + 64
 
 
 def sign_references(key: LedgerKey, network_id: bytes, references: Mapping[bytes, bytes]) -> bytes:
-    """Return the body for references by file hash."""
+    """Return a signed request body for the reference images, which are keyed by the file hash of their original."""
     frames = join_objects(digest + data for digest, data in references.items())
     return key.public + key.sign(Purpose.API, network_id, tagged_hash(_TAG, frames)) + frames
 
 
 def read_references(body: bytes, network_id: bytes, *, max_bytes: int) -> tuple[bytes, dict[bytes, bytes]]:
-    """Return who signed a body, and its references by file hash.
+    """Verify a request body, and return the signer's public key and the reference images keyed by file hash.
 
     Raises:
         DecodeError: the signature is not valid, or a limit is exceeded.

@@ -1,8 +1,9 @@
-"""What may pass on one proven connection: phase, rate, solicitation and pings, without any I/O.
+"""Enforces the wire protocol on an authenticated connection: message types, rates, replies and pings.
 
-A `Session` is told every frame that leaves and arrives, with a monotonic clock reading in seconds. It refuses
-frames by table (`messages.MESSAGES`) before they are decoded, and paces this node's own sending at a share of
-the rates, so that an honest node never runs into its peer's limits, even when the peer read late for a minute.
+A `Session` does no I/O. The caller passes it every outgoing message and incoming frame, with a monotonic time
+in seconds. Frames that break the rules in `messages.MESSAGES` are rejected before they are decoded. Outgoing
+messages are paced at a fraction of the allowed rates, so an honest node stays within its peer's limits even
+if the peer reads a minute's backlog at once.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from .messages import (
 _SECONDS_PER_MINUTE: Final = 60.0
 
 SHORTEST_WAIT_SECONDS: Final = 0.001
-"""Sums of times are rounded: a wait for what rounding left of a token might end where it began."""
+"""Minimum rate-limit delay. A shorter one could be lost to floating-point rounding and cause a busy loop."""
 
 _ANSWERS: Final[Mapping[type[Message], tuple[type[Message], ...]]] = MappingProxyType(
     {reply: tuple(row.message for row in MESSAGES if reply in row.replies) for reply in REPLIES}
@@ -49,7 +50,7 @@ _MISSING_FROM: Final[Mapping[Missing, type[Message]]] = MappingProxyType(
 
 
 class TokenBucket:
-    """Holds at most `per_minute` tokens, gains as many per minute, and starts full."""
+    """A rate limiter that starts with `per_minute` tokens and refills to that capacity in one minute."""
 
     __slots__ = ("_filled_at", "_per_second", "_size", "_tokens")
 
@@ -60,7 +61,7 @@ class TokenBucket:
         self._filled_at = now
 
     def take(self, now: float) -> bool:
-        """Take one token; False, and nothing taken, when there is none."""
+        """Take one token and return True, or return False if none is available."""
         self._fill(now)
         if self._tokens < 1.0:
             return False
@@ -80,19 +81,19 @@ class TokenBucket:
 
 
 class Session:
-    """The state of one connection after its handshake."""
+    """The protocol state of one connection after its handshake: rate limits, open requests and pings."""
 
     def __init__(self, now: float, version: int = PROTOCOL_VERSIONS[1]) -> None:
-        """Begin at `now` with the `version` that both sides agreed on."""
+        """Start the session at monotonic time `now`, with the negotiated wire protocol `version`."""
         self.version = version
         self._accepts = {row.message: TokenBucket(row.per_minute, now) for row in MESSAGES}
         self._sends = {row.message: TokenBucket(row.per_minute * PACE_SHARE, now) for row in MESSAGES}
         self._awaited: Counter[type[Message]] = Counter()
         self._ping: tuple[int, float] | None = None
         self.round_trip_seconds: float | None = None
-        """Of the last answered ping."""
+        """Round-trip time of the most recently answered ping."""
         self.best_round_trip_seconds: float | None = None
-        """The shortest one so far."""
+        """The shortest round-trip time of any ping so far."""
         self.received_bytes: Counter[str] = Counter()
         """Bytes of accepted frames by message name."""
         self.sent_bytes: Counter[str] = Counter()
@@ -104,13 +105,14 @@ class Session:
         return self._ping is not None
 
     def send_delay_seconds(self, message: type[Message], now: float) -> float:
-        """Return how long this node must hold back a message of this type to stay within its pace."""
+        """Return how long to wait before sending a message of this type, to stay within the rate limit."""
         return self._sends[message].seconds_until_next(now)
 
     def outgoing(self, message: Message, now: float) -> bytes:
-        """Return the frame of a message that is about to be queued, and remember what it asks for.
+        """Encode a message that is about to be queued, and record it if it expects a reply.
 
-        ValueError when it cannot be sent (see `codec.encode`) or belongs to the handshake.
+        Raises ValueError if it cannot be encoded, is a handshake message, or is too new for the negotiated
+        version.
         """
         kind = type(message)
         if BY_TYPE[kind].phase is Phase.HANDSHAKE:
@@ -129,14 +131,15 @@ class Session:
         return frame
 
     def incoming(self, frame: bytes, now: float) -> Message:
-        """Decode a received frame; PeerFault when the table or the course of the session forbids it."""
+        """Decode a received frame. Raises PeerFault if it is malformed, over a limit or not allowed at this point."""
         spec = frame_spec(frame)
         self._check_phase(spec)
         if not self._accepts[spec.message].take(now):
             raise PeerFault(
                 Reason.RATE_LIMIT, f"{spec.name}: expected at most {spec.per_minute} per minute, got more"
             )
-        # Before the parsing where the type tells enough, and exactly after it: answers may come in any order.
+        # Check by type before parsing. A NotFound names its request only in its content, so check again
+        # after.
         self._check_awaited(_ANSWERS.get(spec.message, ()), spec)
         try:
             message = decode_fields(spec, frame)

@@ -1,6 +1,7 @@
-"""TLS of the peer port: the node's own self-signed certificate, and contexts that speak TLS 1.3 only.
+"""TLS 1.3 for peer connections: the node's self-signed certificate, and the server and client contexts.
 
-The certificate names nobody: clients do not validate it, the handshake binds the node's identity to its hash.
+Clients do not validate the certificate. Instead, the identity handshake binds the node's key to the
+certificate's hash.
 """
 
 from __future__ import annotations
@@ -20,10 +21,10 @@ from ...consensus.base.hashing import sha256
 from ...media.files.writing import write_file
 
 CERTIFICATE_FILE: Final = "p2p-tls.pem"
-"""Name of the file in the data directory; private key and certificate in one, so that they are always a pair."""
+"""File in the data directory with both the TLS private key and the certificate, so that they always match."""
 
 _SUBJECT: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "facechain node")])
-# The end that RFC 5280 gives to certificates without one: nobody checks the dates, and clocks may be wrong.
+# The end date is RFC 5280's value for "never expires". No peer checks the dates, and clocks may be wrong.
 _NOT_BEFORE: Final = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
 _NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 
@@ -34,17 +35,17 @@ class TlsError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TlsIdentity:
-    """A node's server certificate: where it is, and the SHA-256 of its DER form."""
+    """A node's TLS certificate: the path of its file, and the SHA-256 of its DER encoding."""
 
     path: Path
     certificate_hash: bytes
 
 
 def open_identity(directory: Path) -> TlsIdentity:
-    """Return the identity kept in a data directory; makes one (mode 0600) when there is none, or an empty file.
+    """Load the TLS certificate from a data directory, creating it with mode 0600 if it is missing or empty.
 
     Raises:
-        TlsError: the file is no certificate of this node, or others can read it.
+        TlsError: the file is not a valid certificate, or other users can access it.
     """
     path = directory / CERTIFICATE_FILE
     if not path.exists() or not path.stat().st_size:  # a full disk or a power cut can leave an empty file
@@ -64,7 +65,7 @@ def open_identity(directory: Path) -> TlsIdentity:
 
 
 def server_context(identity: TlsIdentity) -> ssl.SSLContext:
-    """Return a TLS 1.3 server context; TlsError when key and certificate cannot be loaded."""
+    """Return a TLS 1.3 server context. Raises TlsError if the key and certificate cannot be loaded."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.num_tickets = 0
@@ -79,7 +80,7 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
 
 
 def client_context() -> ssl.SSLContext:
-    """Return a TLS 1.3 client context that takes every certificate; the handshake checks the peer's identity."""
+    """Return a TLS 1.3 client context that accepts any certificate. The handshake authenticates the peer instead."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
@@ -107,6 +108,6 @@ def _make_pem() -> bytes:
 
 
 def _write_private(path: Path, content: bytes) -> None:
-    """Write a file of mode 0600 so that it is there whole or not at all."""
+    """Write a file atomically, with mode 0600."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_file(path, content, mode=0o600)

@@ -1,7 +1,8 @@
-"""The peer port: listening for connections and opening them, WebSocket over TLS 1.3 on the path /p2p.
+"""Dials peers and accepts their connections, over WebSocket on TLS 1.3 at the path /p2p.
 
-Both ways end in the identity handshake and yield a `Connection`. Nothing that is not proven within its deadline
-keeps a socket, and an inbound socket counts against a limit from the moment it is accepted.
+In both directions, the identity handshake must succeed before the caller gets a `Connection`. A socket is
+closed if its handshake misses the deadline, and an inbound socket counts against a limit from the moment it
+is accepted.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ from .pending_sockets import PendingSockets
 from .tls import TlsIdentity, client_context, server_context
 
 PATH: Final = "/p2p"
-"""The one path of the peer port."""
+"""The only URL path that the peer port serves."""
 
 DEFAULT_LIMITS: Final = ConnectionLimits()
 DEFAULT_TIMEOUTS: Final = Timeouts()
@@ -60,10 +61,10 @@ _BACKLOG: Final = 128
 _log = logging.getLogger(__name__)
 
 OnConnection = Callable[[Connection], Awaitable[None]]
-"""Serves one inbound connection; the connection is closed when it returns or raises."""
+"""A callback that serves one inbound connection. The connection is closed when it returns or raises."""
 
 OnRefused = Callable[[tuple[str, int], HandshakeError], None]
-"""Told the remote address and the reason of every inbound handshake that failed."""
+"""A callback that receives the remote address and the error of each failed inbound handshake."""
 
 
 async def connect(
@@ -74,11 +75,11 @@ async def connect(
     limits: ConnectionLimits = DEFAULT_LIMITS,
     timeouts: Timeouts = DEFAULT_TIMEOUTS,
 ) -> Connection:
-    """Open a connection to a peer and prove both identities.
+    """Connect to a peer and run the handshake that authenticates both nodes.
 
     Raises:
-        ConnectFailed: nothing there, TLS failed, or not a facechain peer port.
-        HandshakeError: the peer was refused or refused this node (see its subclasses).
+        ConnectFailed: the address is unreachable, TLS failed, or it is not a facechain peer port.
+        HandshakeError: either node refused the other; see the subclasses.
     """
     session = aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(ssl=client_context(), force_close=True),
@@ -124,12 +125,12 @@ def _no_room(_newcomer: Connection) -> bool:
 
 @dataclass(slots=True, eq=False)
 class _Pending:
-    """An accepted socket whose identity is not proven yet."""
+    """An accepted socket whose peer has not completed the handshake yet."""
 
     socket: socket.socket
     deadline: float
     transport: asyncio.Transport | None = None
-    """Once TLS is done, and the owner of the socket from then on."""
+    """The TLS transport, which owns the socket once it exists. None until TLS is established."""
     settled: asyncio.Event = field(default_factory=asyncio.Event)
 
 
@@ -150,10 +151,10 @@ class Listener:
         limits: ConnectionLimits = DEFAULT_LIMITS,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
-        """Listen for `on_connection`.
+        """Configure the listener. `on_connection` is called for each authenticated peer.
 
-        `admits_host`: whether a socket from an address is worth a handshake. `make_room`: asked for a proven newcomer
-        when all places are taken; True when it is to be served, because another one ends or its place is free.
+        `admits_host` decides by IP address whether to attempt a handshake at all. `make_room` is called for
+        an authenticated peer when all inbound slots are taken, and returns True if it found or freed a slot.
         """
         self._host = host
         self._port = port
@@ -170,7 +171,7 @@ class Listener:
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
         )
         self._admissions: dict[int, asyncio.Task[None]] = {}
-        """Those places that are taken, by ticket."""
+        """The task of each socket that is still in the handshake, keyed by its `PendingSockets` ticket."""
         self._connections: set[Connection] = set()
         self._socket: socket.socket | None = None
         self._server: web.Server | None = None
@@ -178,14 +179,14 @@ class Listener:
 
     @property
     def port(self) -> int:
-        """The port that it listens on (the free one that was found when 0 was asked for)."""
+        """The port being listened on. If port 0 was requested, this is the one that the system chose."""
         if self._socket is None:
             raise RuntimeError("expected an entered Listener, got one that does not listen")
         return int(self._socket.getsockname()[1])
 
     @property
     def connections(self) -> frozenset[Connection]:
-        """The proven inbound connections."""
+        """The open, authenticated inbound connections."""
         return frozenset(self._connections)
 
     async def __aenter__(self) -> Self:
@@ -209,7 +210,7 @@ class Listener:
     ) -> None:
         if self._accepting is None or self._server is None or self._socket is None:
             return
-        # A peer that connects in this very turn of the loop would be accepted for a future that is cancelled.
+        # Otherwise a peer that connects in this iteration of the loop would complete a cancelled future.
         asyncio.get_running_loop().remove_reader(self._socket)
         self._accepting.cancel()
         await asyncio.wait((self._accepting,))
@@ -225,7 +226,7 @@ class Listener:
                 try:
                     accepted, address = await loop.sock_accept(listening)
                 except OSError as error:
-                    # Out of descriptors, or the client gave up: neither may end the listening.
+                    # Out of file descriptors, or the client gave up. Neither should stop the listener.
                     _log.warning("accept failed, trying again: %s", error)
                     await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                     continue
@@ -239,7 +240,7 @@ class Listener:
         server: web.Server,
         context: ssl.SSLContext,
     ) -> None:
-        """Give a socket a place, perhaps that of one from a more crowded source, or close it."""
+        """Start the handshake on a new socket, evicting another pending one if necessary, or close it if refused."""
         ticket, victim = self._places.admit(host) if self._admits_host(host) else (None, None)
         if victim is not None:
             self._admissions[victim].cancel()
@@ -253,7 +254,7 @@ class Listener:
         task.add_done_callback(lambda _: self._on_admission_done(ticket, pending))
 
     def _on_admission_done(self, ticket: int, pending: _Pending) -> None:
-        """Free the place, and the socket unless the handshake ended one way or the other."""
+        """Free a pending socket's slot, and close the socket if its handshake never finished."""
         self._places.release(ticket)
         del self._admissions[ticket]
         if pending.settled.is_set():
@@ -264,7 +265,7 @@ class Listener:
             pending.socket.close()
 
     async def _admit(self, pending: _Pending, server: web.Server, context: ssl.SSLContext) -> None:
-        """Run TLS on a socket and wait for the proof of its identity, until the deadline."""
+        """Establish TLS on an accepted socket, then wait for the identity handshake until its deadline."""
         loop = asyncio.get_running_loop()
         protocol = server()
         self._pending[protocol] = pending
@@ -273,7 +274,7 @@ class Listener:
                 pending.transport, _ = await loop.connect_accepted_socket(
                     lambda: protocol, pending.socket, ssl=context
                 )
-            # The handler keeps the deadline itself, so that it can still say why: hence the grace.
+            # The handler enforces the deadline itself, so allow extra time for it to send a Disconnect.
             async with asyncio.timeout_at(pending.deadline + self._timeouts.close_seconds):
                 await pending.settled.wait()
         except (OSError, TimeoutError) as error:
@@ -300,7 +301,7 @@ class Listener:
         try:
             await websocket.prepare(request)
             connection = await self._prove(websocket, pending.deadline, (remote[0], remote[1]))
-        except ConnectionError:  # whoever asked is gone
+        except ConnectionError:  # the client has disconnected
             return web.Response(status=400)
         except HandshakeError as error:
             level = logging.DEBUG if error.reason == Reason.SELF_CONNECTION else logging.INFO
@@ -344,7 +345,7 @@ class Listener:
 
 
 async def _listen(host: str, port: int) -> socket.socket:
-    """Return a listening socket; ListenFailed when the address is taken or not this machine's."""
+    """Return a listening socket. Raises ListenFailed if the address is in use or not on this machine."""
     try:
         return await open_socket(host, port, backlog=_BACKLOG)
     except OSError as error:
@@ -396,7 +397,7 @@ def _refuse_redirects() -> aiohttp.TraceConfig:
 async def _shake_hands(
     websocket: WebSocket, machine: Handshake, deadline: float, timeouts: Timeouts
 ) -> HandshakeResult:
-    """Drive a handshake over a WebSocket; closes it when the handshake fails."""
+    """Run the identity handshake over a WebSocket, and close the WebSocket if it fails."""
     try:
         try:
             async with asyncio.timeout_at(deadline):
@@ -433,7 +434,7 @@ async def _exchange(websocket: WebSocket, machine: Handshake) -> HandshakeResult
 
 
 async def _say(websocket: WebSocket, frames: list[bytes], timeouts: Timeouts) -> None:
-    """Send last frames to a peer that is being refused, if it still listens."""
+    """Try to send the final frames to a peer that is being refused, ignoring any connection error."""
     with contextlib.suppress(ConnectionError, aiohttp.ClientError, TimeoutError):
         async with asyncio.timeout(timeouts.close_seconds):
             for frame in frames:
