@@ -23,6 +23,6 @@ def completion(context: click.Context, *, shell: str) -> None:
     made = get_completion_class(shell)
     root = context.find_root()
     if made is None:
-        raise UsageError("shell", expected="one that click knows", got=shell)
+        raise UsageError(f"the installed version of click has no completion for {shell}")
     name = str(root.info_name)
     click.echo(made(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source())

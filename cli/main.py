@@ -255,7 +255,7 @@ def load(entry: Entry) -> click.Command:
     module, _, attribute = entry.target.partition(":")
     command = getattr(import_module(f"{__package__.rpartition('.')[0]}.{module}"), attribute)
     if not isinstance(command, click.Command):
-        raise TypeError(f"{entry.target}: expected a click command, got {type(command).__name__}")
+        raise TypeError(f"{entry.target} is not a click command")
     return command
 
 

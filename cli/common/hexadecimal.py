@@ -15,7 +15,7 @@ def read_hash(what: str, text: str) -> bytes:
     """Parse 64 hex digits. If `text` is anything else, raise a UsageError that names the argument `what`."""
     found = parse_hash(text)
     if found is None:
-        raise UsageError(what, expected=f"{HASH_DIGITS} hex digits", got=repr(text))
+        raise UsageError(f"{what} must be {HASH_DIGITS} hex digits, not {text[:80]!r}")
     return found
 
 

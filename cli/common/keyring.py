@@ -61,13 +61,12 @@ def _prompt(text: str, variable: str, *, twice: bool) -> bytes:
             ),
         )
     answer: str = click.prompt(text, hide_input=True, confirmation_prompt=twice, err=True)
-    return _checked(answer.encode(), "passphrase")
+    return _checked(answer.encode(), "the terminal")
 
 
 def _checked(passphrase: bytes, source: str) -> bytes:
     if not 1 <= len(passphrase) <= MAX_PASSPHRASE_BYTES:
-        got = "none" if not passphrase else "more"
-        raise UsageError(source, expected=f"a passphrase of 1 to {MAX_PASSPHRASE_BYTES} bytes", got=got)
+        raise UsageError(f"the passphrase from {source} must have 1 to {MAX_PASSPHRASE_BYTES} bytes")
     return passphrase
 
 
@@ -95,7 +94,7 @@ def ledger_key_info(data_dir: DataDir, key: str) -> KeyInfo:
     info = inspect_key_file(key_path(data_dir, key))
     if info.kind is not KeyKind.LEDGER:
         raise KeyRefused(
-            str(info.path), expected="a ledger key", got=f"a {info.kind} key", advice="name another key"
+            f"{info.path} is a {info.kind} key, but a ledger key is needed", advice="name another key"
         )
     return info
 

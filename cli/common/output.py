@@ -46,6 +46,11 @@ def say(line: str) -> None:
     click.echo(for_stderr(line), err=True)
 
 
+def note_at_end(line: str) -> None:
+    """Print a side note on stderr when the running command ends, so that its result comes first."""
+    click.get_current_context().call_on_close(lambda: say(f"note: {line}"))
+
+
 def say_left_out(left_out: "LeftOut") -> None:
     """Report on stderr which files of a folder or archive were skipped."""
     from ...media.files.finder import listed

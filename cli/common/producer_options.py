@@ -44,7 +44,7 @@ checkpoint_option = click.option(
     "--checkpoint",
     type=click.Path(path_type=Path, exists=True),
     default=None,
-    help="Generator file or run folder. [default: the embedded generator]",
+    help="Generator file or run folder. [default: the built-in generator]",
 )
 micro_batch_option = click.option(
     "--micro-batch",

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -54,7 +54,7 @@ def rendering_options(command: Callable[..., object]) -> Callable[..., object]:
             "--checkpoint",
             type=click.Path(path_type=Path, exists=True),
             default=None,
-            help="The generator that made the image: its file or run folder.  [default: the embedded generator]",
+            help="The generator that made the image: its file or run folder.  [default: the built-in generator]",
         ),
     ):
         command = option(command)
@@ -71,9 +71,9 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
 
     header = story.header
     if story.model is None:
-        _missing("a registration that names its model", "none")
+        raise CheckFailedError("the image's registration names no model", advice=NOTHING)
     if header.seed_commitment == ABSENT or not header.micro_batch:
-        _missing("a registration that names its seed", "none")
+        raise CheckFailedError("the image's registration names no seed", advice=NOTHING)
     seed = _seed(story, means.seed, api=api, data_dir=data_dir)
 
     from ...gan.faces.reproduction import OtherModelError, reproduces
@@ -91,7 +91,8 @@ def render_again(story: Story, means: Means, *, api: str, data_dir: DataDir) -> 
         )
     except OtherModelError as error:
         raise UsageError(
-            "option --checkpoint", expected=error.expected, got=error.got, advice=NOTHING
+            f"{means.checkpoint or 'the built-in generator'} is not the registered model",
+            advice=f"pass the one with SHA-256 {story.model.stage.artifact.hex()} as --checkpoint; {NOTHING}",
         ) from error
 
 
@@ -110,10 +111,8 @@ def _seed(story: Story, given: str | None, *, api: str, data_dir: DataDir) -> by
 
         seed = parse_seed(given)
     if seed is None or seed_commitment(seed) != story.header.seed_commitment:
-        got = "none, the batch does not publish it" if seed is None else "another one"
-        raise UsageError("option --seed", expected="the seed of the batch", got=got, advice=NOTHING)
+        problem = (
+            "the seed of the batch is not published" if seed is None else "this is not the seed of the batch"
+        )
+        raise UsageError(problem, advice=f"pass the author's seed with --seed; {NOTHING}")
     return seed
-
-
-def _missing(expected: str, got: str) -> NoReturn:
-    raise CheckFailedError("image", expected=expected, got=got, advice=NOTHING)

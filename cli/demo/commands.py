@@ -48,7 +48,7 @@ def demo(*, sheet: Path, keep: bool) -> None:
             _finish(story, keep=keep)
     failures = story.outcome.failures()
     if failures:
-        raise CheckFailedError("the demo failed", got="; ".join(failures))
+        raise CheckFailedError(f"the demo failed: {'; '.join(failures)}")
 
 
 def _check_installed() -> None:

@@ -101,7 +101,7 @@ class Demonstration:
     def network(self) -> TrialNetwork:
         """The demo's test network. Raises RuntimeError if it has not been started yet."""
         if self._network is None:
-            raise RuntimeError("demo: expected a network, got a step before the first one")
+            raise RuntimeError("the demo's network has not been started")
         return self._network
 
     def say(self, text: str) -> None:
@@ -146,7 +146,7 @@ class Demonstration:
 
     def _produce(self) -> None:
         miner, *_ = self.network.nodes
-        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the embedded generator")
+        self.say(f"2/6 producing {IMAGES:,} faces in {CLUSTERS} clusters with the built-in generator")
         done = self._command(
             *("produce", "--count", str(IMAGES), "--clusters", str(CLUSTERS), "--out", str(self._batch)),
             *("--key", PRODUCER, "--data-dir", str(self.network.record.wallet.root), "--api", str(miner.url)),
@@ -155,7 +155,7 @@ class Demonstration:
             show=True,
         )
         if done.returncode != ExitCode.OK:
-            raise CheckFailedError("facechain produce", expected="exit code 0", got=done.returncode)
+            raise CheckFailedError(f"facechain produce failed with exit code {done.returncode}")
 
     def _agree(self, face: bytes) -> Registered:
         """Wait until all nodes have the same tip, and the batch with the pixel hash `face` in the same block."""
@@ -163,7 +163,7 @@ class Demonstration:
         found = asyncio.run(self._registered_everywhere(face))
         registered = found[0]
         if any(other != registered for other in found):
-            raise CheckFailedError("the batch", expected="one block on all nodes", got="different ones")
+            raise CheckFailedError("the nodes have the batch in different blocks")
         views = self._wait_for_one_tip(registered.height)
         self.outcome.same_tip = have_one_tip(views)
         self.outcome.images, self.outcome.clusters = len(registered.records), registered.clusters
@@ -212,9 +212,7 @@ class Demonstration:
         try:
             content: dict[str, Any] = json.loads(done.stdout)
         except ValueError:
-            raise CheckFailedError(
-                f"facechain audit {what}", expected="JSON", got=done.stderr.strip() or "nothing"
-            ) from None
+            raise CheckFailedError(f"facechain audit {what} printed no JSON: {done.stderr.strip()}") from None
         result, match = str(content["result"]), content["match"]
         name = Path(what).name if "/" in what else f"{what[:HASH_DIGITS]}…"
         self.say(f"    {name} at {node.name}: {result} (exit code {done.returncode})")
@@ -254,7 +252,7 @@ class Demonstration:
         return self.network.wait(
             lambda views: have_one_tip(views) and _height(views[0]) >= height,
             seconds=CATCH_UP_SECONDS,
-            what=f"one tip at height {height} or more",
+            what=f"all nodes to agree on a block at height {height} or more",
         )
 
     def _command(
@@ -273,9 +271,7 @@ class Demonstration:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            raise CheckFailedError(
-                f"facechain {arguments[0]}", expected=f"an end within {seconds:g} s", got="none"
-            ) from None
+            raise CheckFailedError(f"facechain {arguments[0]} did not finish within {seconds:g} s") from None
 
 
 async def _wait_for_batch(url: str, face: bytes) -> Registered:

@@ -11,7 +11,7 @@ from ...media.marks.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
 from ..common.hexadecimal import read_hash
 from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
-from ..common.output import emit, say
+from ..common.output import emit, note_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
 from ..common.watermarking import trustmark_models_option
@@ -80,7 +80,7 @@ def compliance(
     """
     import c2pa  # noqa: F401 - report a missing extra before contacting the node
 
-    digest = read_hash("batch", batch)
+    digest = read_hash("BATCH", batch)
     with node_client(api, data_dir, trust_network) as node:
         report = node.compliance(
             digest,
@@ -89,7 +89,7 @@ def compliance(
             sample=look_at,
             roots=trust_lists.signers,
             tsa_roots=trust_lists.time_stamps,
-            trustmarks=TrustMarkReader(trustmark_models, say),
+            trustmarks=TrustMarkReader(trustmark_models, note_at_end),
         )
     emit(report.to_json(), as_json=as_json, lines=compliance_lines(report))
     return ExitCode.FAILED if report.missing else ExitCode.OK

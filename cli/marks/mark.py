@@ -63,8 +63,8 @@ if TYPE_CHECKING:
 @model_options
 @click.option("--generator", metavar="FILE|HASH", help="As --model-weights, for a model without a name.")
 @watermark_options(
-    "Hide a number in the pixels, too, that leads to the registration when the manifest is gone: in facechain's own way, or "
-    "as a TrustMark by Adobe."
+    "Also add an invisible watermark, which leads to the registration when the manifest is gone. It is facechain's own, "
+    "or Adobe's with 'trustmark'."
 )
 @click.option(
     "--source-type",
@@ -133,7 +133,8 @@ def _print(report: MarkReport, *, as_json: bool) -> None:
         {"picture": file.source, "copy": str(file.copy), "result": file.result, "notes": list(file.notes)}
         for file in report.files
     ]
-    emit(rows, as_json=as_json, lines=[f"{row['result']}  {row['copy']}" for row in rows])
+    lines = [f"{'marked' if file.result == 'marked' else 'skipped'}  {file.copy}" for file in report.files]
+    emit(rows, as_json=as_json, lines=lines)
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.copy}: {note}")

@@ -10,7 +10,7 @@ import click
 
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ..common.options import data_dir_option, examples, json_option
-from ..common.output import emit_report, say
+from ..common.output import emit_report, note_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.watermarking import trustmark_models_option
 from ..errors import ExitCode, NotFoundError
@@ -52,15 +52,13 @@ def read(
     from ...media.files.finder import holds_many
     from ...media.files.source import read_path
 
-    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, say))
+    answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, note_at_end))
     if holds_many(image):
         return read_many(image, answer, as_json=as_json)
     found = answer(read_path(str(image)))
     if not found.content:
         raise NotFoundError(
-            str(image),
-            expected="a mark",
-            got="none",
+            f"no mark was found in {image}",
             advice=(
                 "a missing mark proves nothing, because marks are easy to remove; to search the "
                 "registry, run `facechain detect`"

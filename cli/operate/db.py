@@ -228,7 +228,7 @@ def rollback(
     from ...node.maintenance.rollback import roll_back
     from ..common.hexadecimal import read_hash
 
-    ids = [read_hash("option --drop", text) for text in drop]
+    ids = [read_hash("--drop", text) for text in drop]
     with _progress() as progress:
         done = roll_back(data_dir.store, to, refuse=refuse, force=force, drop=ids, progress=progress)
     content = {

@@ -76,7 +76,10 @@ def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
         ("newest block", f"{content['tip']}, {timedelta(seconds=age)} old"),
         ("checkpoint", "none" if checkpoint is None else f"block {checkpoint['height']}"),
         ("peers", content["peers"]),
-        ("waiting", f"{pool['statements']} statements, {pool['bytes']} bytes"),
+        (
+            "waiting",
+            f"{pool['statements']} statement{'s' * (pool['statements'] != 1)}, {pool['bytes']} bytes",
+        ),
         ("mining", f"{content['hash_rate']:,.0f} hashes per second" if content["mining"] else "no"),
         ("running for", timedelta(seconds=int(content["uptime_seconds"]))),
         ("version", content["version"]),

@@ -53,7 +53,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
         )
         for peer in answer["peers"]
     ]
-    lines = columns(("ADDRESS", "WAY", "HEIGHT", "PING", "SINCE", "NODE KEY", "SOFTWARE"), rows)
+    lines = columns(("ADDRESS", "DIRECTION", "HEIGHT", "PING", "SINCE", "NODE KEY", "SOFTWARE"), rows)
     lines += [
         f"not connected: {peer['peer']} ({peer['failures']} attempts failed)"
         for peer in answer["named"]

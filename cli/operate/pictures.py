@@ -74,7 +74,7 @@ def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
     if digest is None and Path(image).exists():
         opened = open_image(Path(image))
         digest = opened.pixel_hash or opened.file_hash
-    digest = digest or read_hash("image", image)
+    digest = digest or read_hash("IMAGE|HASH, unless it is an existing file,", image)
     found = ask_node(api, data_dir, lambda client: client.registrations(digest))
     files = {item.file_hash for item in found if item.file_hash is not None}
     if not files:

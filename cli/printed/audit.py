@@ -376,7 +376,13 @@ def _stage_facts(stage: Stage) -> str:
     if stage.stage_type is StageType.PRIVACY:
         return privacy_line(stage)
     name = model_label(stage.name, version_in(stage))
-    details = [f"{key} {short_hashes(value)}" for key, value in stage.details if key != VERSION_DETAIL]
+    details = [
+        f"{key.replace('_', ' ')} {short_hashes(value)}"
+        for key, value in stage.details
+        if key != VERSION_DETAIL
+    ]
+    if stage.stage_type is StageType.TRAINING and details:
+        details = ["--json shows its training settings"]
     if stage.stage_type is StageType.TRAINING and not stage.inputs and any(stage.artifact):
         details.insert(0, f"weights {stage.artifact.hex()}")
     return f"{name} ({', '.join(details)})" if details else name

@@ -42,7 +42,7 @@ def privacy_line(stage: Stage) -> str:
             else f"none of {len(attacks)} attacks succeeds"
         )
     if more := len(facts) - told:
-        parts.append(f"{more} more {'fact' if more == 1 else 'facts'} with --json")
+        parts.append(f"--json shows {more} more {'detail' if more == 1 else 'details'}")
     return "; ".join(parts)
 
 

@@ -58,9 +58,7 @@ def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
         if not lines.is_broken_off(csv_heading() if is_csv else JSON_START):
             number, line = lines.first_not_kept
             raise UsageError(
-                f"{path}, line {number}",
-                expected="an answer of an earlier audit",
-                got=repr(line[:80]),
+                f"{path}, line {number} is not a result of an earlier audit: {line[:80]!r}",
                 advice="remove that line, or name another file",
             ) from error
     finally:

@@ -82,7 +82,8 @@ def _manifest_rows(manifest: Mapping[str, Any]) -> Iterator[_Row]:
     yield "earlier files", len(manifest["earlier"]) or None
     if len(steps) > 1:
         yield from ((f"step {number}", _step(step)) for number, step in enumerate(steps, 1))
-    yield from ((f"registration: {name}", text) for name, text in (manifest["registration"] or {}).items())
+    for name, text in (manifest["registration"] or {}).items():
+        yield f"registration: {'perceptual hash' if name == 'look' else name.replace('_', ' ')}", text
 
 
 def _signer(step: Mapping[str, Any]) -> str:

@@ -33,7 +33,7 @@ classifier_option = click.option(
     "--classifier",
     type=click.Path(path_type=Path, exists=True),
     default=None,
-    help="Classifier file or run folder. [default: the embedded classifier]",
+    help="Classifier file or run folder. [default: the built-in classifier]",
 )
 
 
@@ -265,7 +265,8 @@ def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
     chosen = found.of_usage(*wanted)
     if len(chosen) == 0:
         raise UsageError(
-            "nothing to evaluate", expected=f"images of usage {_names(wanted)}", got=_counts(counts)
+            f"no images have the usage {' or '.join(wanted)}" if wanted else "all images are for training",
+            advice=f"choose with --usage from {_counts(counts)}",
         )
     left_out = {name: count for name, count in counts.items() if name not in wanted}
     if left_out:
@@ -275,10 +276,6 @@ def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
             f"{unknown:,} images have no known usage: if the classifier was trained on them, the score is too good"
         )
     return chosen
-
-
-def _names(usages: tuple[str, ...]) -> str:
-    return " or ".join(usages) or "other than Training; --usage Training to measure the fit"
 
 
 def _counts(counts: dict[str, int]) -> str:
@@ -360,9 +357,7 @@ def _annotation_path(images: tuple[Path, ...]) -> Path:
     from ...gan.expression.sources import is_batch
 
     if len(images) != 1 or not is_batch(images[0]):
-        raise UsageError(
-            "--annotate", expected="one batch folder", got=" ".join(str(path) for path in images)
-        )
+        raise UsageError(f"--annotate needs exactly one batch folder, not {' '.join(map(str, images))}")
     return images[0] / EXPRESSIONS_FILE
 
 

@@ -174,7 +174,7 @@ class _Cluster:
     help="Add Content Credentials to each image before it is registered. Needs the extra 'c2pa'.",
 )
 @watermark_options(
-    "Hide a number in the pixels that leads to the registration, in facechain's own way or as a TrustMark by Adobe. Needs a "
+    "Add an invisible watermark that leads to the registration: facechain's own, or Adobe's with 'trustmark'. Needs a "
     "generator of 256 pixels."
 )
 @mark_signer_options
@@ -354,7 +354,7 @@ def _check_options(
     if submit and key is not None:
         ledger_key_info(data_dir, key)
     if model_statement is not None and not is_statement_id(model_statement):
-        raise UsageError("--model-statement", expected="64 lower-case hex digits", got=model_statement)
+        raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
 
 
 def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "ReleaseFilter | None":

@@ -84,8 +84,8 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
     cls=LongNameOption,
     metavar="GENERATOR",
     multiple=True,
-    help="Begin with trained weights: a generator file, a run folder, or 'embedded'; if you give several, "
-    "their weights are averaged. [default: random weights]",
+    help="Begin with trained weights: a generator file, a run folder, or 'embedded' for the built-in "
+    "generator. If you give several, their weights are averaged. [default: random weights]",
 )
 @click.option(
     "--evaluate",
@@ -249,7 +249,7 @@ def _open_start(names: tuple[str, ...]) -> "Start | None":
 def _check_weights(config: "TrainingConfig") -> None:
     if config.preset in IMPROVES and not config.start_sha256:
         raise click.UsageError(
-            f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded."
+            f"{config.preset} improves a trained generator. Name one: --from RUN, or --from embedded for the built-in one."
         )
 
 

@@ -101,13 +101,13 @@ def _read_list() -> list[str]:
 
     data = sys.stdin.buffer.read(LIST_BYTES_MAX + 1)
     if len(data) > LIST_BYTES_MAX:
-        raise UsageError("standard input", expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+        raise UsageError(f"standard input has more than {LIST_BYTES_MAX} bytes", advice="split the list")
     try:
         text = decode_text(data)
     except UnicodeDecodeError:
         text = os.fsdecode(data).replace("\r\n", "\n")  # paths need not be UTF-8
     if "\0" in text:
-        raise UsageError("standard input", expected="hashes and paths, one a line", got="other content")
+        raise UsageError("standard input is not text", advice="give one hash or path on each line")
     return text.split("\n")
 
 

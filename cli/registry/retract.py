@@ -63,7 +63,7 @@ def retract(
 
     payload = ask_node(api, data_dir, draft)
     say_and_report(
-        "retraction",
+        "withdrawal",
         Kind.RETRACT,
         payload,
         key=key,

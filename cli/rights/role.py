@@ -324,5 +324,5 @@ def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, st
 
 def _wish(item: Proposal) -> str:
     if item.quorum is not None:
-        return f"{item.quorum} administrators decide"
+        return f"a quorum of {item.quorum}"
     return f"{item.action} {item.role} {item.subject.hex()}"

@@ -266,8 +266,7 @@ def show(
     from ..common.opened_images import fetch_images
 
     if [view_key, content_key, key].count(None) != 2:
-        got = "none" if {view_key, content_key, key} == {None} else "more than one"
-        raise UsageError("key", expected="one of --view-key, --content-key and --key", got=got)
+        raise UsageError("give exactly one of --view-key, --content-key and --key")
     passphrases = Passphrases(file=passphrase_file)
     opener: Opener
     if content_key is not None:
@@ -293,6 +292,6 @@ def _content_key(path: Path) -> bytes:
 
     secret = read_private_file(path, max_bytes=CONTENT_KEY_BYTES)
     if len(secret) != CONTENT_KEY_BYTES:
-        got = f"{len(secret)}" if len(secret) < CONTENT_KEY_BYTES else "more"
-        raise UsageError(str(path), expected=f"{CONTENT_KEY_BYTES} bytes", got=got)
+        size = len(secret) if len(secret) < CONTENT_KEY_BYTES else "more"
+        raise UsageError(f"{path} is not a content key: it must have {CONTENT_KEY_BYTES} bytes, not {size}")
     return secret

@@ -232,7 +232,7 @@ def partition(*, groups: Sequence[str], root: Path) -> None:
     named = [check_names("partition", group.split(","), known) for group in groups]
     divided = check_groups("partition", named, known)
     network.partition(divided)
-    say("divided: " + " | ".join(map(", ".join, divided)))
+    say("partitioned: " + " | ".join(map(", ".join, divided)))
 
 
 @testnet.command(epilog=examples("facechain testnet heal"))
@@ -272,7 +272,7 @@ def _naming(root: Path, names: Sequence[str]) -> TrialNetwork:
     from .scenario import check_names
 
     network = TrialNetwork.open(root)
-    check_names("node", names, list(network.record.nodes))
+    check_names("test network", names, list(network.record.nodes))
     return network
 
 

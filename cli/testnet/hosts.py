@@ -83,7 +83,7 @@ def run(*command: str, given: str = "") -> str:
     )
     if done.returncode:
         raise CheckFailedError(
-            " ".join(command), expected="exit code 0", got=f"{done.returncode}: {done.stderr.strip()}"
+            f"{' '.join(command)} failed with exit code {done.returncode}: {done.stderr.strip()}"
         )
     return done.stdout
 

@@ -27,7 +27,7 @@ class Namespaces:
 
     def __init__(self, record: NetworkRecord) -> None:
         if record.lan is None:
-            raise ValueError("expected a network with hosts of its own, got one on loopback")
+            raise ValueError("this test network runs on loopback, not in network namespaces")
         self._lan = Lan(number=record.lan)
         self._names = list(record.nodes)
 

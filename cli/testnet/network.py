@@ -253,8 +253,8 @@ class TrialNetwork:
                 return views
             waited = time.monotonic() - began
             if waited > seconds:
-                got = ", ".join(f"{view.node.name} {_seen(view)}" for view in views)
-                raise CheckFailedError("test network", expected=f"{what} within {seconds:g} s", got=got)
+                states = ", ".join(f"{view.node.name} {_seen(view)}" for view in views)
+                raise CheckFailedError(f"test network: waited {seconds:g} s in vain for {what}: {states}")
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeView, ...]:

@@ -76,7 +76,7 @@ class NodeRecord:
         """Parse a node's entry in testnet.json. Raises KeyError or TypeError if it is malformed."""
         for name, kinds in _TYPES.items():
             if type(entry[name]) not in kinds:
-                raise TypeError(f"{name}: expected {kinds[0].__name__}, got {type(entry[name]).__name__}")
+                raise TypeError(f"{name} is not a {kinds[0].__name__}")
         return cls(
             name=entry["name"],
             mines=entry["mines"],
@@ -168,10 +168,10 @@ class NetworkRecord:
         except (FileNotFoundError, NotADirectoryError):
             raise _absent(root) from None
         except (ValueError, RecursionError):
-            raise _foreign(path, "other text") from None
+            raise _foreign(path, "it is not JSON") from None
         try:
             if content["format"] != FORMAT:
-                raise _foreign(path, repr(content["format"]))
+                raise _foreign(path, f"its format is {content['format']!r:.80}")
             nodes = [NodeRecord.of(entry) for entry in content["nodes"]]
             network_id = bytes.fromhex(content["network_id"])
             groups = tuple(_names(group) for group in content["groups"])
@@ -183,9 +183,9 @@ class NetworkRecord:
                 for name in ("owner", "witness")
             )
         except (KeyError, TypeError, ValueError):
-            raise _foreign(path, "other fields") from None
+            raise _foreign(path, "fields are missing or invalid") from None
         if any(not node.name.startswith(NODE_PREFIX) or "/" in node.name for node in nodes):
-            raise _foreign(path, "other names of nodes")
+            raise _foreign(path, "a node has an invalid name")
         return cls(
             root=root,
             network_id=network_id,
@@ -230,13 +230,13 @@ def node_names(count: int) -> tuple[str, ...]:
 
 def _names(found: object) -> tuple[str, ...]:
     if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
-        raise TypeError("names: expected a list of text")
+        raise TypeError("node names must be a list of strings")
     return tuple(found)
 
 
 def _number(found: object) -> int | None:
     if found is not None and (type(found) is not int or found < 0):
-        raise TypeError(f"expected a whole number from 0 on, got {found!r}")
+        raise TypeError(f"{found!r} is not a non-negative integer")
     return found
 
 
@@ -244,7 +244,7 @@ def _process(pid: object, started_ticks: object) -> ProcessId | None:
     found = _number(pid), _number(started_ticks)
     if found[0] is None or found[1] is None:
         if found != (None, None):
-            raise TypeError(f"process: expected pid and started_ticks, got {pid} and {started_ticks}")
+            raise TypeError("a process needs both pid and started_ticks")
         return None
     return ProcessId(pid=found[0], started_ticks=found[1])
 
@@ -256,10 +256,8 @@ def _absent(root: Path) -> NotFoundError:
     )
 
 
-def _foreign(path: Path, got: str) -> UsageError:
+def _foreign(path: Path, problem: str) -> UsageError:
     return UsageError(
-        str(path),
-        expected=f"a record of format {FORMAT}",
-        got=got,
+        f"{path} is not a record of format {FORMAT}: {problem}",
         advice="stop its nodes by hand and remove the folder",
     )

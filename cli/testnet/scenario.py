@@ -86,31 +86,31 @@ def read_scenario(path: Path, known: Sequence[str]) -> tuple[Step, ...]:
     try:
         content = read_toml(text)
     except UnicodeDecodeError as error:
-        raise UsageError(str(path), expected="TOML in UTF-8", got=unreadable_byte(error)) from error
+        raise UsageError(f"{path} is not UTF-8 text: {unreadable_byte(error)}") from error
     except (ValueError, RecursionError) as error:
-        raise UsageError(str(path), expected="TOML", got=str(error)) from error
+        raise UsageError(f"{path} is not valid TOML: {error}") from error
     steps = content.get("step")
     if set(content) != {"step"} or not isinstance(steps, list) or not 0 < len(steps) <= MAX_STEPS:
         raise UsageError(
-            str(path), expected=f"1 to {MAX_STEPS} [[step]] tables", got=", ".join(content) or "nothing"
+            f"{path} must have only 1 to {MAX_STEPS} [[step]] tables, but has {', '.join(content) or 'nothing'}"
         )
     return tuple(_step(f"{path}: step {number}", item, known) for number, item in enumerate(steps, 1))
 
 
 def _step(where: str, item: object, known: Sequence[str]) -> Step:
     if not isinstance(item, dict):
-        raise UsageError(where, expected="a table", got=repr(item)[:80])
+        raise UsageError(f"{where} must be a table, not {item!r:.80}")
     try:
         deed = Deed(item.get("do", ""))
     except ValueError:
         raise UsageError(
-            where, expected=f"do = one of {', '.join(Deed)}", got=repr(item.get("do"))[:80]
+            f"{where}: do must be one of {', '.join(Deed)}, not {item.get('do')!r:.80}"
         ) from None
     given, allowed = set(item) - {"do", "after"}, _FIELDS[deed]
     if given - allowed or allowed - given - {"within"}:
         wanted = ", ".join(sorted(allowed)) or "no fields"
         raise UsageError(
-            f"{where} ({deed})", expected=f"{wanted}, and after", got=", ".join(sorted(given)) or "none"
+            f"{where}: {deed} takes {wanted} besides after, but has {', '.join(sorted(given)) or 'none'}"
         )
     return Step(
         deed=deed,
@@ -124,15 +124,13 @@ def _step(where: str, item: object, known: Sequence[str]) -> Step:
 def _seconds(where: str, item: Mapping[str, Any], name: str, default: float) -> float:
     found = item.get(name, default)
     if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found <= MAX_SECONDS:
-        raise UsageError(
-            f"{where}: {name}", expected=f"seconds from 0 to {MAX_SECONDS:g}", got=repr(found)[:80]
-        )
+        raise UsageError(f"{where}: {name} must be 0 to {MAX_SECONDS:g} seconds, not {found!r:.80}")
     return float(found)
 
 
 def _groups(where: str, found: object, known: Sequence[str]) -> tuple[tuple[str, ...], ...]:
     if not isinstance(found, list) or not found:
-        raise UsageError(f"{where}: groups", expected="lists of nodes", got=repr(found)[:80])
+        raise UsageError(f"{where}: groups must be lists of nodes, not {found!r:.80}")
     return check_groups(f"{where}: groups", [_names(where, item, known) for item in found], known)
 
 
@@ -160,7 +158,7 @@ def check_groups(
 
 def _names(where: str, found: object, known: Sequence[str]) -> tuple[str, ...]:
     if not isinstance(found, list) or not found:
-        raise UsageError(f"{where}: nodes", expected="a list of names", got=repr(found)[:80])
+        raise UsageError(f"{where}: nodes must be a list of names, not {found!r:.80}")
     return check_names(where, found, known)
 
 
@@ -168,5 +166,7 @@ def check_names(where: str, names: Sequence[object], known: Sequence[str]) -> tu
     """Return `names` as a tuple. Raises UsageError if one is not among the node names `known`."""
     for name in names:
         if name not in known:
-            raise UsageError(where, expected=f"a node of {', '.join(known)}", got=repr(name)[:80])
+            raise UsageError(
+                f"{where}: there is no node {name!r:.80}", advice=f"choose from {', '.join(known)}"
+            )
     return tuple(map(str, names))

@@ -17,21 +17,21 @@ if TYPE_CHECKING:
 HEADINGS: Final = (
     "NODE",
     "PID",
-    "PEERS AT",
+    "PEER ADDRESS",
     "API AND EXPLORER",
     "HEIGHT",
     "TIP",
     "BRANCH",
     "PEERS",
     "MEMPOOL",
-    "EQUIVOCATORS",
+    "DOUBLE-SIGNERS",
 )
 NARROW: Final = ("NODE", "HEIGHT", "TIP", "BRANCH", "PEERS", "MEMPOOL", "API AND EXPLORER")
 """The columns of the node table on a terminal that is too narrow for all of them."""
-WIDE_FROM: Final = 132
+WIDE_FROM: Final = 134
 """The smallest terminal width, in characters, at which all columns are shown."""
 BRANCH_HEADINGS: Final = ("BRANCH", "NODES", "HEIGHT", "TIP", "FORK POINT", "DEPTH")
-NUMBERS: Final = frozenset({"NODES", "HEIGHT", "PEERS", "MEMPOOL", "EQUIVOCATORS", "PID", "DEPTH"})
+NUMBERS: Final = frozenset({"NODES", "HEIGHT", "PEERS", "MEMPOOL", "DOUBLE-SIGNERS", "PID", "DEPTH"})
 TIP_DIGITS: Final = 16
 SHORT_DIGITS: Final = 8
 BRANCHES_SHOWN: Final = 5
@@ -60,7 +60,7 @@ def summary(branches: Sequence[Branch]) -> str:
     if not branches:
         return "no node answers"
     behind = [count for branch in branches for count in branch.nodes.values() if count]
-    parts = ["one tip" if len(branches) == 1 and not behind else f"{len(branches) - 1} forks"]
+    parts = ["all nodes agree" if len(branches) == 1 and not behind else f"{len(branches) - 1} forks"]
     parts[0] = {"0 forks": "no fork", "1 forks": "1 fork"}.get(parts[0], parts[0])
     if behind:
         nodes = "1 node" if len(behind) == 1 else f"{len(behind)} nodes"
@@ -75,14 +75,14 @@ def cells(view: NodeView, branch: str) -> dict[str, str]:
     return {
         "NODE": node.name + MINER_MARK * node.mines,
         "PID": str(node.process.pid) if node.process is not None and view.is_running else "-",
-        "PEERS AT": node.peer or "-",
+        "PEER ADDRESS": node.peer or "-",
         "API AND EXPLORER": node.url or "-",
         "HEIGHT": "-" if status is None else str(status.height),
         "TIP": silent if status is None else status.tip.hex()[:TIP_DIGITS],
         "BRANCH": branch or "-",
         "PEERS": "-" if status is None else str(view.peers),
         "MEMPOOL": "-" if status is None else str(view.mempool),
-        "EQUIVOCATORS": "-" if status is None else str(view.equivocators),
+        "DOUBLE-SIGNERS": "-" if status is None else str(view.equivocators),
     }
 
 
@@ -111,7 +111,7 @@ def drawn(
     shown = _fitting(views, branch_names(branches), room)
     parts = [summary(branches), f"{MINER_MARK} mines blocks"]
     if equivocators := max((view.equivocators for view in views), default=0):
-        parts.insert(1, "1 key equivocated" if equivocators == 1 else f"{equivocators} keys equivocated")
+        parts.insert(1, f"{equivocators} key{'s' * (equivocators > 1)} double-signed")
     if hidden := len(views) - len(shown):
         parts.insert(0, f"and {hidden} more nodes")
     words = [_line("; ".join(parts), "dim")]

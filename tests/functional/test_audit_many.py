@@ -83,7 +83,10 @@ def test_a_list_is_read_as_windows_saves_it(
 @pytest.mark.usefixtures("faces")
 def test_standard_input_that_is_no_list_is_refused(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
     monkeypatch.setattr("facechain.cli.registry.audit_many.LIST_BYTES_MAX", 100)
-    for data, words in ((make_picture(0).data[:99], "one a line"), (b"a\n" * 51, "at most 100 bytes")):
+    for data, words in (
+        (make_picture(0).data[:99], "one hash or path on each line"),
+        (b"a\n" * 51, "more than 100 bytes"),
+    ):
         monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=io.BytesIO(data)))
         code, err = failure(capsys, "audit", "-")
         assert code == 3
@@ -144,7 +147,7 @@ def test_other_files_are_left_alone(faces: Path, tmp_path: Path, capsys: Capture
         path.write_text(content)
         code, text = failure(capsys, "audit", str(faces), "--out", str(path))
         assert (code, path.read_text()) == (3, content)
-        assert "line 1: expected an answer of an earlier audit" in text
+        assert "line 1 is not a result of an earlier audit" in text
     assert (
         "must name a .csv or .jsonl file"
         in failure(capsys, "audit", str(faces), "--out", str(tmp_path / "a"))[1]

@@ -115,7 +115,7 @@ def test_an_audit_renders_the_image_again(faces: dict[str, Any], capsys: Capture
     assert run(["audit", image(faces, 3), "--regenerate", "--seed", SEED.hex()]) == 0
     assert "Generated again: exactly the registered pixels" in report(capsys)
     text = refused(capsys, 3, "audit", image(faces, 3), "--regenerate", "--seed", "7")
-    assert "option --seed: expected the seed of the batch, got another one" in text
+    assert "this is not the seed of the batch; pass the author's seed with --seed" in text
     assert output(capsys, "audit", "7" * 64, "--regenerate", code=1)["regenerated"] is None
     folder = str(faces["images"])
     assert "--regenerate works with only one image" in refused(capsys, 3, "audit", folder, "--regenerate")
@@ -156,12 +156,12 @@ def test_without_the_model_there_is_nothing_to_attest(
     batch: dict[str, Any], tmp_path: Path, capsys: Capture
 ) -> None:
     text = refused(capsys, 3, "attest", image(batch, 0), "--key", "carol")
-    assert "option --checkpoint: expected the registered model" in text
+    assert "the built-in generator is not the registered model" in text
     assert "cannot be generated again or attested" in text
     plain = images(tmp_path / "plain", 1)
     output(capsys, *submit(plain))
     text = refused(capsys, 2, "attest", str(plain / "00000000.png"), "--key", "carol")
-    assert "expected a registration that names its model, got none" in text
+    assert "the image's registration names no model" in text
 
 
 def test_the_id_that_submit_prints_is_taken_by_retract_and_audit(

@@ -339,7 +339,7 @@ def test_partition_kill_restart_heal(root: Path, tmp_path: Path) -> None:
     for arguments, problem in (
         (("partition", "node-1,node-2,node-3"), "at least two groups"),
         (("partition", "node-1", "node-1"), "node-1 is named twice"),
-        (("kill", "node-7"), "expected a node of node-1, node-2, node-3"),
+        (("kill", "node-7"), "choose from node-1, node-2, node-3"),
     ):
         wrong = run_testnet(*arguments, root=root)
         assert wrong.returncode == 3, wrong.stderr
@@ -376,7 +376,7 @@ def test_a_scenario_that_is_wrong_starts_nothing(root: Path, tmp_path: Path) -> 
     scenario.write_text("[[step]]\ndo = 'kill'\nnodes = ['node-3']\n")
     up = run_testnet("up", "--nodes", "2", "--scenario", str(scenario), root=root)
     assert up.returncode == 3
-    assert "expected a node of node-1, node-2, got 'node-3'" in error_line(up)
+    assert "there is no node 'node-3'; choose from node-1, node-2" in error_line(up)
     assert not root.exists()
 
 

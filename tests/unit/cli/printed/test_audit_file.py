@@ -84,6 +84,6 @@ def test_a_line_that_is_no_answer_is_named_and_nothing_is_cut(tmp_path, line):
     heading, *answers = path.read_text().splitlines(keepends=True)
     content = "".join([heading, line, *answers]).rstrip()
     path.write_text(content)
-    with pytest.raises(UsageError, match="line 2: expected an answer"):
+    with pytest.raises(UsageError, match="line 2 is not a result"):
         write(path, ["c.png"])
     assert path.read_text() == content

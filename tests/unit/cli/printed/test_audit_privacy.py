@@ -29,17 +29,17 @@ GUARANTEE = {"dp_epsilon": "9.87", "dp_delta": "1e-05", "dp_unit": "identity"}
         (
             "no differential privacy",
             ATTACKS,
-            "no differential privacy; attacks that succeed: discriminator by person (AUC 0.6168); 3 more facts with --json",
+            "no differential privacy; attacks that succeed: discriminator by person (AUC 0.6168); --json shows 3 more details",
         ),
         (
             "differential privacy, ε = 9.87",
             GUARANTEE | {key: value for key, value in ATTACKS.items() if "nearest" in key},
-            "differential privacy, ε = 9.87, δ = 1e-05 per identity; none of 1 attacks succeeds; 2 more facts with --json",
+            "differential privacy, ε = 9.87, δ = 1e-05 per identity; none of 1 attacks succeeds; --json shows 2 more details",
         ),
         (
             "mine",
             {"mia_image_x_auc": "1", "mia_image_x_auc_interval": "high", "dp_unit": "y"},
-            "mine; 3 more facts with --json",
+            "mine; --json shows 3 more details",
         ),
     ],
 )

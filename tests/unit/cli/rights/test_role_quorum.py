@@ -26,7 +26,7 @@ def test_three_administrators_make_two_enough(node: ApiThread, capsys: Capture) 
     proposal = output(capsys, "role", "quorum", "2", "--key", "alice", "--note", "one is away")
     assert run(["role", "list"]) == 0
     page = capsys.readouterr().out
-    assert ("2 administrators decide (one is away)" in page, "1 of 3" in page) == (True, True)
+    assert ("a quorum of 2 (one is away)" in page, "1 of 3" in page) == (True, True)
     for key in ("bob", "carol"):
         output(capsys, "role", "approve", proposal["id"], "--key", key)
     listed = output(capsys, "role", "list")

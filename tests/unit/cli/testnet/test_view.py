@@ -82,10 +82,10 @@ def test_a_fork_is_told_with_its_fork_point_and_depth() -> None:
 def test_keys_that_equivocated_are_counted_by_the_node_that_saw_most() -> None:
     views = [view("node-1", equivocators=1), view("node-2", equivocators=3), view("node-3", None)]
     branches = [branch({"node-1": 0, "node-2": 0})]
-    assert [row[HEADINGS.index("EQUIVOCATORS")] for row in rows(views, branches)] == ["1", "3", "-"]
-    assert picture(views, branches)[-1] == "one tip; 3 keys equivocated; * mines blocks"
-    assert picture(views[:1], branches)[-1] == "one tip; 1 key equivocated; * mines blocks"
-    assert "equivocated" not in picture([view("node-1")], branches)[-1]
+    assert [row[HEADINGS.index("DOUBLE-SIGNERS")] for row in rows(views, branches)] == ["1", "3", "-"]
+    assert picture(views, branches)[-1] == "all nodes agree; 3 keys double-signed; * mines blocks"
+    assert picture(views[:1], branches)[-1] == "all nodes agree; 1 key double-signed; * mines blocks"
+    assert "double-signed" not in picture([view("node-1")], branches)[-1]
     found = as_json(record_of(views), views, branches)["nodes"]
     assert [node["equivocators"] for node in found] == [1, 3, 0]
 
@@ -127,7 +127,7 @@ def test_where_there_is_no_room_those_in_trouble_are_kept() -> None:
     "branches, words",
     [
         ([], "no node answers"),
-        ([branch({"node-1": 0, "node-2": 0})], "one tip"),
+        ([branch({"node-1": 0, "node-2": 0})], "all nodes agree"),
         ([branch({"node-1": 0, "node-2": 3})], "no fork, 1 node behind by at most 3"),
         ([branch({"node-1": 0}), branch({"node-2": 0}, tip=SIDE)], "1 fork"),
         (

@@ -133,7 +133,7 @@ def test_training_faces_alone_are_evaluated_when_asked_for_only(tmp_path: Path, 
 
 def test_a_usage_that_does_not_occur_is_refused(expression_data: Path, expression_run: Path) -> None:
     result = invoke("evaluate", "--data", expression_data, "--classifier", expression_run, "--usage", "Test")
-    assert "expected images of usage Test, got 14 PublicTest, 70 Training" in str(result.exception)
+    assert "usage Test; choose with --usage from 14 PublicTest, 70 Training" in str(result.exception)
 
 
 def test_synthetic_faces_get_a_distribution_and_never_an_accuracy(
@@ -198,7 +198,7 @@ def test_only_a_whole_batch_is_annotated(tmp_path: Path, expression_run: Path) -
     assert "is not as it was produced" in str(refused.exception)
     assert not (batch / "expressions.jsonl").exists()
     plain = invoke("predict", batch / "images", "--annotate", "--classifier", expression_run)
-    assert "expected one batch folder" in str(plain.exception)
+    assert "needs exactly one batch folder" in str(plain.exception)
 
 
 def test_train_prints_its_configuration_without_touching_the_data(tmp_path: Path) -> None:

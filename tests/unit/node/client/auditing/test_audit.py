@@ -354,7 +354,7 @@ def test_a_withdrawn_model_and_the_words_of_others_are_told(node: ApiThread) -> 
     )
     page = "\n".join(lines)
     assert f"a model (steps 9); WITHDRAWN: knows its training data ({SUBMITTER.public.hex()})" in page
-    assert f"leaks; 1 more fact with --json, stated by {PRODUCER.public.hex()}" in page
+    assert f"leaks; --json shows 1 more detail, stated by {PRODUCER.public.hex()}" in page
     assert "no differential privacy\n" in page
 
 
