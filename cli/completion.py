@@ -20,9 +20,11 @@ from .errors import UsageError
 @click.pass_context
 def completion(context: click.Context, *, shell: str) -> None:
     """Print a shell completion script."""
-    made = get_completion_class(shell)
+    completion_class = get_completion_class(shell)
     root = context.find_root()
-    if made is None:
+    if completion_class is None:
         raise UsageError(f"the installed version of click has no completion for {shell}")
     name = str(root.info_name)
-    click.echo(made(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source())
+    click.echo(
+        completion_class(root.command, {}, name, f"_{name.replace('-', '_').upper()}_COMPLETE").source()
+    )

@@ -125,7 +125,7 @@ def report(error: BaseException, *, debug: bool = False) -> ExitCode:
     if debug:
         traceback.print_exception(error, file=sys.stderr)
     if isinstance(error, click.Abort | KeyboardInterrupt):
-        _say("interrupted")
+        _print_error("interrupted")
         return ExitCode.INTERRUPTED
     if isinstance(error, click.exceptions.NoArgsIsHelpError):
         click.echo(error.format_message(), err=True)
@@ -136,12 +136,12 @@ def report(error: BaseException, *, debug: bool = False) -> ExitCode:
     chosen = next((leaf for leaf in leaves if _known_code(leaf) is not None), leaves[0])
     code = _known_code(chosen)
     if code is None:
-        _say(
+        _print_error(
             f"error: unexpected {type(chosen).__name__}: {_one_line(str(chosen))}; this is a bug in "
             "facechain: run again with --debug and report it"
         )
         return ExitCode.INTERNAL
-    _say(f"error: {_describe(chosen)}")
+    _print_error(f"error: {_describe(chosen)}")
     return code
 
 
@@ -159,9 +159,9 @@ def _known_code(error: BaseException) -> ExitCode | None:
         return ExitCode.USAGE
     if isinstance(error, ModuleNotFoundError):
         return ExitCode.REFUSED if _extra(error) else None
-    own = getattr(error, "exit_code", None)
-    if isinstance(own, int):
-        return ExitCode(own)
+    own_code = getattr(error, "exit_code", None)
+    if isinstance(own_code, int):
+        return ExitCode(own_code)
     for cls in type(error).__mro__:
         code = KNOWN.get(f"{cls.__module__}.{cls.__qualname__}")
         if code is not None:
@@ -207,5 +207,5 @@ def _one_line(text: str) -> str:
     return " ".join(text.split())
 
 
-def _say(line: str) -> None:
+def _print_error(line: str) -> None:
     click.echo(for_stderr(line), err=True)

@@ -18,12 +18,12 @@ _UNSAFE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud80
 
 def escaped(text: str) -> str:
     """Replace control characters and line breaks with backslash escapes, so that the text is safe to print."""
-    return _UNSAFE.sub(lambda found: _written_out(ord(found[0])), text)
+    return _UNSAFE.sub(lambda match: _escape_sequence(ord(match[0])), text)
 
 
 def escaped_json(text: str) -> str:
     """Replace unsafe characters in JSON text with JSON's Unicode escapes. The decoded value stays the same."""
-    return _UNSAFE.sub(lambda found: "\n" if found[0] == "\n" else f"\\u{ord(found[0]):04x}", text)
+    return _UNSAFE.sub(lambda match: "\n" if match[0] == "\n" else f"\\u{ord(match[0]):04x}", text)
 
 
 def wrapped(line: str) -> list[str]:
@@ -48,5 +48,5 @@ def for_stderr(line: str) -> str:
     return "\n".join(wrapped(line)) if is_terminal else escaped(line)
 
 
-def _written_out(code: int) -> str:
+def _escape_sequence(code: int) -> str:
     return f"\\x{code:02x}" if code <= 0xFF else f"\\u{code:04x}"

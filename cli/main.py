@@ -235,12 +235,12 @@ class LazyGroup(click.Group):
         """Complete a command name without importing any command. If no name matches, complete the options."""
         from click.shell_completion import CompletionItem
 
-        found = [
+        matches = [
             CompletionItem(name, help=entry.summary)
             for name, entry in COMMANDS.items()
             if name.startswith(incomplete)
         ]
-        return found or click.Command.shell_complete(self, ctx, incomplete)
+        return matches or click.Command.shell_complete(self, ctx, incomplete)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """List the commands on the help page, section by section, without importing them."""
@@ -310,10 +310,10 @@ def run(arguments: Sequence[str] | None = None) -> int:
     given = list(sys.argv[1:] if arguments is None else arguments)
     try:
         result = facechain.main(args=given, prog_name="facechain", standalone_mode=False)
-    except SystemExit as leaving:
-        if leaving.code == 1:  # click exits with 1 on a broken pipe, but our code 1 means "not found"
+    except SystemExit as system_exit:
+        if system_exit.code == 1:  # click exits with 1 on a broken pipe, but our code 1 means "not found"
             return ExitCode.BROKEN_PIPE
-        return leaving.code if isinstance(leaving.code, int) else int(leaving.code is not None)
+        return system_exit.code if isinstance(system_exit.code, int) else int(system_exit.code is not None)
     except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - this is the one place that catches all
         return report(error, debug=_debug_asked(given))
     return result if isinstance(result, int) and not isinstance(result, bool) else ExitCode.OK

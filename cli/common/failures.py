@@ -11,14 +11,14 @@ from .output import say
 
 def raise_failures(failures: Iterable[tuple[str, Any]]) -> None:
     """Print the error of each failed file but the first, then raise the first, which sets the exit code."""
-    problems = [_named(source, error) for source, error in failures]
+    problems = [_with_file_name(source, error) for source, error in failures]
     for problem in problems[1:]:
         say(f"error: {problem}")
     if problems:
         raise problems[0]
 
 
-def _named(source: str, error: Any) -> Exception:
+def _with_file_name(source: str, error: Any) -> Exception:
     """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
     line = error.diagnostics()
     named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")

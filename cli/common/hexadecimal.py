@@ -13,13 +13,13 @@ HASH_BYTES: Final = HASH_DIGITS // 2
 
 def read_hash(what: str, text: str) -> bytes:
     """Parse 64 hex digits. If `text` is anything else, raise a UsageError that names the argument `what`."""
-    found = parse_hash(text)
-    if found is None:
+    digest = parse_hash(text)
+    if digest is None:
         raise UsageError(f"{what} must be {HASH_DIGITS} hex digits, not {text[:80]!r}")
-    return found
+    return digest
 
 
 def hash_unless_file(text: str) -> bytes | None:
     """Parse `text` as 64 hex digits. Return None if it is not a hash, or if a file of that name exists."""
-    found = parse_hash(text)
-    return None if found is None or Path(text).exists() else found
+    digest = parse_hash(text)
+    return None if digest is None or Path(text).exists() else digest

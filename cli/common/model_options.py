@@ -34,9 +34,9 @@ def weights_hash(option: str, given: str) -> bytes:
     """Return the SHA-256 of a model's weights. `given` is either that hash in hex or the path of the weights."""
     import hashlib
 
-    found = hash_unless_file(given)
-    if found is not None:
-        return found
+    digest = hash_unless_file(given)
+    if digest is not None:
+        return digest
     if not Path(given).is_file():
         raise UsageError(f"{option} must be an existing file or a SHA-256 of 64 hex digits, not {given!r}")
     with Path(given).open("rb") as file:

@@ -56,7 +56,7 @@ def examples(*lines: str) -> str:
     return "\n".join(("\b", "Examples:", *(f"  {line}" for line in lines)))
 
 
-def _layout(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> DataDir:
+def _to_data_dir(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> DataDir:
     return DataDir(root=default_data_dir() if value is None else value.expanduser())
 
 
@@ -66,7 +66,7 @@ def data_dir_option(command: Command) -> Command:
         "--data-dir",
         type=click.Path(path_type=Path, file_okay=False),
         envvar="FACECHAIN_DATA_DIR",
-        callback=_layout,
+        callback=_to_data_dir,
         show_envvar=True,
         help="Data directory, which holds your keys and the node's files.  [default: the platform's folder for "
         "user data]",

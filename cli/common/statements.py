@@ -64,11 +64,11 @@ def say_and_report(
     from ...node.client.base.access import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)
-    speaker = Author(key=opened, network_id=known_network(data_dir))
+    signer = Author(key=opened, network_id=known_network(data_dir))
     with bars() as progress:
         if wait:
             progress("wait", 0, wait)
         status = ask_node(
-            api, data_dir, lambda client: speaker.say(client, kind, payload, wait=wait, timeout=timeout)
+            api, data_dir, lambda client: signer.say(client, kind, payload, wait=wait, timeout=timeout)
         )
     emit(receipt_json(status), as_json=as_json, lines=receipt_lines(what, status))

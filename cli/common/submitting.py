@@ -190,11 +190,11 @@ def _run(
     for warning in receipt.warnings:
         warn(warning)
     on_receipt(receipt)
-    _warn_of_files(receipt.objects)
+    _warn_about_uploads(receipt.objects)
     return receipt
 
 
-def _warn_of_files(objects: Mapping[str, Any]) -> None:
+def _warn_about_uploads(objects: Mapping[str, Any]) -> None:
     if objects.get("failed"):
         say(
             f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "

@@ -31,10 +31,10 @@ class WatermarkCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `--watermark [KIND]` as `--watermark=KIND`, so that click never takes a file name for the kind."""
-        return super().parse_args(ctx, list(_tied(args)))
+        return super().parse_args(ctx, list(_with_explicit_kind(args)))
 
 
-def _tied(words: Sequence[str]) -> Iterator[str]:
+def _with_explicit_kind(words: Sequence[str]) -> Iterator[str]:
     end = words.index("--") if "--" in words else len(words)
     for before, word, after in zip(("", *words), words[:end], (*words[1:end], ""), strict=False):
         if word == OPTION:
@@ -44,7 +44,7 @@ def _tied(words: Sequence[str]) -> Iterator[str]:
     yield from words[end:]
 
 
-class _Kind(click.Choice[str]):
+class _WatermarkKind(click.Choice[str]):
     """Parameter type that accepts a kind of watermark, or a boolean as in an environment variable for a flag."""
 
     def __init__(self) -> None:
@@ -98,6 +98,6 @@ def watermark_options(text: str) -> Callable[[Callable[..., object]], Callable[.
     def add(command: Callable[..., object]) -> Callable[..., object]:
         names = ("watermark", "trustmark_models")
         command = trustmark_models_option(gathered("watermark", WatermarkChoice, *names)(command))
-        return click.option(OPTION, type=_Kind(), metavar=f"[{TRUSTMARK}]", help=text)(command)
+        return click.option(OPTION, type=_WatermarkKind(), metavar=f"[{TRUSTMARK}]", help=text)(command)
 
     return add

@@ -41,12 +41,14 @@ def demo(*, sheet: Path, keep: bool) -> None:
 
     _check_installed()
     with terminating():
-        story = Demonstration(root=Path(tempfile.mkdtemp(prefix="facechain-demo-")), sheet=sheet.absolute())
+        demonstration = Demonstration(
+            root=Path(tempfile.mkdtemp(prefix="facechain-demo-")), sheet=sheet.absolute()
+        )
         try:
-            story.run()
+            demonstration.run()
         finally:
-            _finish(story, keep=keep)
-    failures = story.outcome.failures()
+            _finish(demonstration, keep=keep)
+    failures = demonstration.outcome.failures()
     if failures:
         raise CheckFailedError(f"the demo failed: {'; '.join(failures)}")
 
@@ -58,10 +60,10 @@ def _check_installed() -> None:
             raise ModuleNotFoundError(f"No module named {name!r}", name=name)
 
 
-def _finish(story: Demonstration, *, keep: bool) -> None:
+def _finish(demonstration: Demonstration, *, keep: bool) -> None:
     """Stop the demo's nodes unless `keep` is set, and print the JSON summary, also after a failure."""
     with uninterrupted():
         try:
-            story.end(keep=keep)
+            demonstration.end(keep=keep)
         finally:
-            click.echo(json.dumps(asdict(story.outcome)))
+            click.echo(json.dumps(asdict(demonstration.outcome)))

@@ -73,8 +73,8 @@ def change_one_pixel(source: Path, target: Path) -> tuple[int, int]:
     """Copy `source` to `target` with the centre pixel inverted, and return the image's width and height."""
     from PIL import Image
 
-    with Image.open(source) as picture:
-        copy = picture.convert("RGB")
+    with Image.open(source) as image:
+        copy = image.convert("RGB")
     middle = (copy.width // 2, copy.height // 2)
     red, green, blue = _colour(copy, middle)
     copy.putpixel(middle, (red ^ 0xFF, green ^ 0xFF, blue ^ 0xFF))
@@ -82,8 +82,8 @@ def change_one_pixel(source: Path, target: Path) -> tuple[int, int]:
     return copy.width, copy.height
 
 
-def _colour(picture: Image, at: tuple[int, int]) -> tuple[int, int, int]:
-    red, green, blue = picture.tobytes()[3 * (at[1] * picture.width + at[0]) :][:3]
+def _colour(image: Image, at: tuple[int, int]) -> tuple[int, int, int]:
+    red, green, blue = image.tobytes()[3 * (at[1] * image.width + at[0]) :][:3]
     return red, green, blue
 
 
@@ -105,8 +105,8 @@ def write_sheet(target: Path, registered: Registered, files: Mapping[bytes, Path
 
     faces = []
     for record in registered.one_of_each_cluster():
-        with Image.open(files[record.pixel_hash]) as picture:
-            pixels = np.asarray(picture.convert("RGB"), dtype=np.uint8)
+        with Image.open(files[record.pixel_hash]) as image:
+            pixels = np.asarray(image.convert("RGB"), dtype=np.uint8)
         faces.append(
             RegisteredFace(pixels=pixels, block_height=registered.height, pixel_hash=record.pixel_hash)
         )

@@ -77,11 +77,11 @@ class Outcome:
             "audit_unknown": "not-found",
             "restarted_node_caught_up": True,
         }
-        found = asdict(self)
+        observed = asdict(self)
         return [
-            f"{name} {found[name]} instead of {value}"
+            f"{name} {observed[name]} instead of {value}"
             for name, value in wanted.items()
-            if found[name] != value
+            if observed[name] != value
         ]
 
 
@@ -113,7 +113,7 @@ class Demonstration:
         self._start_network()
         self._produce()
         files = files_by_pixel_hash(self._batch)
-        registered = self._agree(next(iter(files)))
+        registered = self._wait_for_agreement(next(iter(files)))
         self._audit(registered, files)
         self._kill_and_restart()
         faces = write_sheet(self.sheet, registered, files)
@@ -157,19 +157,19 @@ class Demonstration:
         if done.returncode != ExitCode.OK:
             raise CheckFailedError(f"facechain produce failed with exit code {done.returncode}")
 
-    def _agree(self, face: bytes) -> Registered:
+    def _wait_for_agreement(self, face: bytes) -> Registered:
         """Wait until all nodes have the same tip, and the batch with the pixel hash `face` in the same block."""
         self.say("3/6 waiting until every node has the block")
-        found = asyncio.run(self._registered_everywhere(face))
-        registered = found[0]
-        if any(other != registered for other in found):
+        batches = asyncio.run(self._registered_everywhere(face))
+        registered = batches[0]
+        if any(other != registered for other in batches):
             raise CheckFailedError("the nodes have the batch in different blocks")
         views = self._wait_for_one_tip(registered.height)
         self.outcome.same_tip = have_one_tip(views)
         self.outcome.images, self.outcome.clusters = len(registered.records), registered.clusters
         self.say(
             f"    {len(registered.records):,} images in {registered.clusters} clusters are in block "
-            f"{registered.height} {registered.block_hash.hex()[:HASH_DIGITS]}… of all {len(found)} nodes"
+            f"{registered.height} {registered.block_hash.hex()[:HASH_DIGITS]}… of all {len(batches)} nodes"
         )
         return registered
 
@@ -185,20 +185,20 @@ class Demonstration:
         altered, unknown = self.root / "altered.png", self.root / "unknown.png"
         width, height = change_one_pixel(files[face], altered)
         write_noise(unknown, width=width, height=height)
-        by_hash = self._verdict(face.hex(), second)
-        by_file = self._verdict(str(files[face]), third)
+        by_hash = self._audit_until_conclusive(face.hex(), second)
+        by_file = self._audit_until_conclusive(str(files[face]), third)
         self.outcome.audit_registered = by_hash if by_hash == by_file else f"{by_hash}, {by_file}"
-        self.outcome.audit_altered = self._verdict(str(altered), fourth, original=face)
-        self.outcome.audit_unknown = self._verdict(str(unknown), second)
+        self.outcome.audit_altered = self._audit_until_conclusive(str(altered), fourth, original=face)
+        self.outcome.audit_unknown = self._audit_until_conclusive(str(unknown), second)
 
-    def _verdict(self, what: str, node: NodeRecord, *, original: bytes | None = None) -> str:
+    def _audit_until_conclusive(self, what: str, node: NodeRecord, *, original: bytes | None = None) -> str:
         """Audit an image, retrying while the result is inconclusive because the node is still fetching a block."""
-        found = NOT_RUN
+        result = NOT_RUN
         for _ in range(AUDITS_MAX):
-            found = self._audit_once(what, node, original=original)
-            if not found.startswith(CANNOT_TELL):
+            result = self._audit_once(what, node, original=original)
+            if not result.startswith(CANNOT_TELL):
                 break
-        return found
+        return result
 
     def _audit_once(self, what: str, node: NodeRecord, *, original: bytes | None) -> str:
         """Run `facechain audit` against a node, and return its result.
@@ -228,19 +228,19 @@ class Demonstration:
         before = self._wait_for_one_tip(0)[-1]
         self.say(f"5/6 killing {victim.name} (SIGKILL) at height {_height(before)}")
         self.network.kill(victim.name)
-        mark = _height(before) + BLOCKS_WITHOUT
+        target_height = _height(before) + BLOCKS_WITHOUT
         views = self.network.wait(
-            lambda found: not found[-1].is_running and min(map(_height, found[:-1])) >= mark,
+            lambda polled: not polled[-1].is_running and min(map(_height, polled[:-1])) >= target_height,
             seconds=MINE_SECONDS,
-            what=f"height {mark} without {victim.name}",
+            what=f"height {target_height} without {victim.name}",
         )
         self.say(f"    the others are at height {_height(views[0])}; starting it again")
         self.network.start([victim.name])
-        views = self._wait_for_one_tip(mark)
+        views = self._wait_for_one_tip(target_height)
         restarted = views[-1]
         self.outcome.restarted_node_caught_up = (
             have_one_tip(views)
-            and _height(restarted) >= mark
+            and _height(restarted) >= target_height
             and restarted.node.process != before.node.process
         )
         self.outcome.height = _height(restarted)

@@ -43,12 +43,12 @@ def new(*, name: str, days: int, data_dir: DataDir, as_json: bool) -> None:
     if (folder / CHAIN_FILE).exists():
         raise FileExistsError(17, "a certificate already exists", str(folder / CHAIN_FILE))
     try:
-        made = make_trial_chain(name, days=days)
+        trial_chain = make_trial_chain(name, days=days)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="NAME") from error
-    write_trial_certificate(data_dir, made)
-    told = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
-    emit(told, as_json=as_json, lines=facts(told.items()))
+    write_trial_certificate(data_dir, trial_chain)
+    content = {"certificate": str(folder / CHAIN_FILE), "root": str(folder / ROOT_FILE)}
+    emit(content, as_json=as_json, lines=facts(content.items()))
     say(
         "readers report the signer as unknown unless they trust this root: facechain read --trust "
         f"{folder / ROOT_FILE}"
@@ -62,12 +62,14 @@ def check(*, file: Path, as_json: bool) -> None:
     """Check whether the certificates in FILE can sign manifests, and list what is missing."""
     from ...media.marks.certificates import name_of, read_certificates
 
-    found = read_certificates(read_pem(file), str(file))
-    told = {
-        "signer": found.name,
-        "issuers": [name_of(item) for item in found.chain[1:]],
-        "algorithm": found.algorithm,
-        "valid_until": found.own.not_valid_after_utc.isoformat(),
+    certificates = read_certificates(read_pem(file), str(file))
+    content = {
+        "signer": certificates.name,
+        "issuers": [name_of(item) for item in certificates.chain[1:]],
+        "algorithm": certificates.algorithm,
+        "valid_until": certificates.own.not_valid_after_utc.isoformat(),
     }
-    shown = {**told, "issuers": ", ".join(told["issuers"]) or "not in the file"}
-    emit(told, as_json=as_json, lines=facts((name.replace("_", " "), text) for name, text in shown.items()))
+    shown = {**content, "issuers": ", ".join(content["issuers"]) or "not in the file"}
+    emit(
+        content, as_json=as_json, lines=facts((name.replace("_", " "), text) for name, text in shown.items())
+    )

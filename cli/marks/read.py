@@ -55,8 +55,8 @@ def read(
     answer = partial(_answer, trust=trust_lists, trustmarks=TrustMarkReader(trustmark_models, note_at_end))
     if holds_many(image):
         return read_many(image, answer, as_json=as_json)
-    found = answer(read_path(str(image)))
-    if not found.content:
+    result = answer(read_path(str(image)))
+    if not result.content:
         raise NotFoundError(
             f"no mark was found in {image}",
             advice=(
@@ -64,8 +64,8 @@ def read(
                 "registry, run `facechain detect`"
             ),
         )
-    emit_report(found.content, as_json=as_json, lines=found.lines)
-    return found.exit_code
+    emit_report(result.content, as_json=as_json, lines=result.lines)
+    return result.exit_code
 
 
 def _answer(data: bytes, *, trust: TrustLists, trustmarks: TrustMarkReader) -> Answer:

@@ -37,23 +37,24 @@ def read_many(path: Path, answer: Callable[[bytes], Answer], *, as_json: bool) -
     rows = []
     for image in each_image([path], on_left_out=say_left_out):
         try:
-            found = answer(image.read())
+            result = answer(image.read())
         except ExplainedError as error:
             reason = error.diagnostics()
-            found = Answer(exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason])
+            result = Answer(exit_code=ExitCode(error.exit_code), content={"error": reason}, lines=[reason])
         row = Row(
-            subject=image.name, result=RESULTS.get(found.exit_code, UNREADABLE), exit_code=found.exit_code
+            subject=image.name, result=RESULTS.get(result.exit_code, UNREADABLE), exit_code=result.exit_code
         )
         rows.append(row)
         if as_json:
             show(
                 json.dumps(
-                    {"subject": row.subject, "result": row.result, "exit_code": row.exit_code} | found.content
+                    {"subject": row.subject, "result": row.result, "exit_code": row.exit_code}
+                    | result.content
                 )
             )
             continue
         show(f"{row.result.upper().replace('-', ' ')}  {row.subject}")
-        for line in found.lines:
+        for line in result.lines:
             show(f"  {line}")
     total = summary(rows)
     say(f"{len(rows)} read: " + ", ".join(f"{count} {result}" for result, count in total["results"].items()))

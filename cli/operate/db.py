@@ -110,27 +110,29 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
     from ...node.maintenance.stats import read_stats
 
     take_free_id(data_dir.store)
-    found = read_stats(data_dir.store)
+    store_stats = read_stats(data_dir.store)
     numbers = {
-        "height": found.height,
-        "tip": found.tip.hex(),
-        "bodies": found.bodies,
-        "records": found.records,
-        "runs": found.runs,
-        "pruned_below": found.pruned_below,
-        "base_height": found.base_height,
-        "schema": found.schema,
-        "file_bytes": found.file_bytes,
-        "used_bytes": found.used_bytes,
-        "free_bytes": found.free_bytes,
-        "map_bytes": found.map_bytes,
-        "readers": found.readers,
+        "height": store_stats.height,
+        "tip": store_stats.tip.hex(),
+        "bodies": store_stats.bodies,
+        "records": store_stats.records,
+        "runs": store_stats.runs,
+        "pruned_below": store_stats.pruned_below,
+        "base_height": store_stats.base_height,
+        "schema": store_stats.schema,
+        "file_bytes": store_stats.file_bytes,
+        "used_bytes": store_stats.used_bytes,
+        "free_bytes": store_stats.free_bytes,
+        "map_bytes": store_stats.map_bytes,
+        "readers": store_stats.readers,
     }
     tables = [
         {"name": item.name, "rows": item.rows, "bytes": item.size_bytes, "depth": item.depth}
-        for item in found.tables
+        for item in store_stats.tables
     ]
-    rows = [(item.name, f"{item.rows:,}", f"{item.size_bytes:,}", str(item.depth)) for item in found.tables]
+    rows = [
+        (item.name, f"{item.rows:,}", f"{item.size_bytes:,}", str(item.depth)) for item in store_stats.tables
+    ]
     lines = [*facts(numbers.items()), "", *columns(("TABLE", "ROWS", "BYTES", "DEPTH"), rows)]
     emit({**numbers, "tables": tables}, as_json=as_json, lines=lines)
 

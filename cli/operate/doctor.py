@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ...node.maintenance.examination import Finding
     from ...node.settings.config import NodeConfig
 
-_HERE: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
+_LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noqa: S104 - a node may listen on all addresses
 """Maps a wildcard listening address to the loopback address at which the node can be reached."""
 
 
@@ -63,10 +63,10 @@ def _examine(settings: NodeConfig) -> list[Finding]:
     user = user_of(settings.layout.store)
     if user is None:
         return [*findings, *examine_start(settings, now_ms=time.time_ns() // 1_000_000)]
-    return [*findings, *_ask(settings, user)]
+    return [*findings, *_examine_running_node(settings, user)]
 
 
-def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
+def _examine_running_node(settings: NodeConfig, user: str) -> Iterator[Finding]:
     """Yield findings from the API of the running node. `user` describes the process that has the store open."""
     from ...node.client.base.access import ask_node
     from ...node.maintenance.examination import examine_checkpoint, examine_uploads, good, problem, warning
@@ -77,22 +77,22 @@ def _ask(settings: NodeConfig, user: str) -> Iterator[Finding]:
         return dict((await client.status()).content), await client.get("/v1/peers")
 
     host, _, port = (api_address(settings.layout) or str(settings.api)).rpartition(":")
-    api = f"http://{_HERE.get(host, host)}:{port}"
+    api = f"http://{_LOOPBACK_FOR_WILDCARD.get(host, host)}:{port}"
     try:
         status, peers = ask_node(api, settings.layout, both)
     except CommandError as error:
         yield problem("node", f"{user} uses the store, but {error.diagnostics()}", "see node.log")
         return
     yield good("node", f"{user} is running, at height {status['height']}")
-    for found, cure in troubles(status):
-        yield problem("node", found, cure)
+    for description, remedy in troubles(status):
+        yield problem("node", description, remedy)
     if status.get("uploads"):
         yield from examine_uploads(status["uploads"])
     yield examine_checkpoint(status["height"], (status.get("checkpoint") or {}).get("height"))
     for peer in peers["named"]:
         if not peer["connected"]:
-            found = f"{peer['peer']}: {peer['failures']} connection attempts failed"
-            yield warning("peer", found, "ask its operator, or add another peer")
+            description = f"{peer['peer']}: {peer['failures']} connection attempts failed"
+            yield warning("peer", description, "ask its operator, or add another peer")
     if not status["peers"]:
         yield warning(
             "peers",

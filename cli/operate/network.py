@@ -143,7 +143,7 @@ def init(
     from ...node.settings.genesis_file import draft_genesis, write_document
     from ...node.settings.network_presets import DEFAULT_VERSION
 
-    _check_named(producers, out, dry_run=dry_run)
+    _check_options(producers, out, dry_run=dry_run)
     version = protocol or DEFAULT_VERSION
     try:
         document = draft_genesis(
@@ -170,7 +170,7 @@ def init(
     try:
         write_document(out, document)
     except FileExistsError:
-        raise _taken(out) from None
+        raise _already_exists(out) from None
     say(f"wrote {out}")
     _report(document, as_json=as_json)
 
@@ -298,7 +298,7 @@ def _lines(document: GenesisDocument) -> list[str]:
         ("network id", genesis.network_id.hex()),
         ("initial protocol", f"version {genesis.version}"),
         ("time", _time(genesis.time_ms)),
-        *_people(document, genesis),
+        *_role_rows(document, genesis),
     ]
     rows += [(name.replace("_", "-"), value) for name, value in params_to_json(genesis.params).items()]
     return facts(rows)
@@ -311,7 +311,7 @@ def _time(time_ms: int) -> str:
         return f"{time_ms} ms, too large to show as a date"
 
 
-def _people(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, object]]:
+def _role_rows(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, object]]:
     signed = {True: "has not signed", False: "signed"}
     rows: list[tuple[str, object]] = [
         ("administrator", f"{key.hex()}  {signed[key in document.missing]}") for key in genesis.administrators
@@ -319,7 +319,7 @@ def _people(document: GenesisDocument, genesis: Genesis) -> list[tuple[str, obje
     return rows + [(grant.role.label, grant.subject.hex()) for grant in genesis.grants]
 
 
-def _check_named(producers: Sequence[str], out: Path | None, *, dry_run: bool) -> None:
+def _check_options(producers: Sequence[str], out: Path | None, *, dry_run: bool) -> None:
     """Check --producer and --out early, so that a mistake is reported before a passphrase is requested."""
     if not producers:
         raise UsageError(
@@ -328,10 +328,10 @@ def _check_named(producers: Sequence[str], out: Path | None, *, dry_run: bool) -
     if out is None and not dry_run:
         raise UsageError("no output file is named", advice="add --out FILE, or --dry-run to write nothing")
     if out is not None and out.exists():
-        raise _taken(out)
+        raise _already_exists(out)
 
 
-def _taken(path: Path) -> RefusedError:
+def _already_exists(path: Path) -> RefusedError:
     return RefusedError(
         f"{path} already exists, and a genesis file is never overwritten", advice="choose another name"
     )

@@ -43,7 +43,7 @@ def propose(*, version: int, height: int, **sending: Any) -> None:
     Each administrator runs this with the same numbers. Once a quorum has done so, it replaces any upgrade
     that was scheduled before.
     """
-    _ask("upgrade request", (version, height), **sending)
+    _submit_request("upgrade request", (version, height), **sending)
 
 
 @upgrade.command(epilog=examples("facechain network upgrade cancel --key alice --wait 1"))
@@ -55,12 +55,12 @@ def cancel(*, api: str, data_dir: DataDir, **sending: Any) -> None:
     """
     from ...node.client.base.access import ask_node
 
-    known = ask_node(api, data_dir, lambda client: client.upgrades())
-    if known.scheduled is None:
+    upgrades = ask_node(api, data_dir, lambda client: client.upgrades())
+    if upgrades.scheduled is None:
         raise RefusedError("there is nothing to cancel: no protocol upgrade is scheduled")
     # A cancellation names the current version and the activation height of the scheduled upgrade.
-    taken_back = known.block_version, known.scheduled[1]
-    _ask("request to cancel", taken_back, api=api, data_dir=data_dir, **sending)
+    cancellation = upgrades.block_version, upgrades.scheduled[1]
+    _submit_request("request to cancel", cancellation, api=api, data_dir=data_dir, **sending)
 
 
 @upgrade.command(epilog=examples("facechain network upgrade show", "facechain network upgrade show --json"))
@@ -74,30 +74,32 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     async def ask(client: NodeApi) -> Upgrades:
         return await client.upgrades()
 
-    known = ask_node(api, data_dir, ask)
+    upgrades = ask_node(api, data_dir, ask)
     scheduled = "nothing"
-    if known.scheduled is not None:
-        version, height = known.scheduled
+    if upgrades.scheduled is not None:
+        version, height = upgrades.scheduled
         scheduled = f"version {version} from block {height} on"
-        if version not in known.supported:
+        if version not in upgrades.supported:
             scheduled += " (not supported: this node will stop before that block)"
     lines = facts(
         [
-            ("version of the next block", known.block_version),
-            ("supported versions", ", ".join(map(str, known.supported))),
+            ("version of the next block", upgrades.block_version),
+            ("supported versions", ", ".join(map(str, upgrades.supported))),
             ("scheduled", scheduled),
         ]
     )
-    if known.requests:
+    if upgrades.requests:
         rows = [
-            (str(item.version), str(item.height), f"{len(item.approvals)} of {known.quorum}")
-            for item in known.requests
+            (str(item.version), str(item.height), f"{len(item.approvals)} of {upgrades.quorum}")
+            for item in upgrades.requests
         ]
         lines += ["", *columns(("VERSION", "FROM BLOCK", "ADMINISTRATORS"), rows)]
-    emit(dict(known.content), as_json=as_json, lines=lines)
+    emit(dict(upgrades.content), as_json=as_json, lines=lines)
 
 
-def _ask(what: str, payload: tuple[int, int], *, passphrase_file: Path | None, **sending: Any) -> None:
+def _submit_request(
+    what: str, payload: tuple[int, int], *, passphrase_file: Path | None, **sending: Any
+) -> None:
     """Sign and submit an upgrade statement for `payload`, a (version, activation height) pair, and print its receipt."""
     from ...consensus.kinds import Kind
     from ...consensus.payloads import ProtocolUpgrade

@@ -32,28 +32,31 @@ def status(*, api: str, data_dir: DataDir, as_json: bool) -> int:
 
     content = dict(ask_node(api, data_dir, lambda client: client.status()).content)
     problems = troubles(content)
-    told = [{"found": found, "cure": cure} for found, cure in problems]
-    lines = [*facts(_told(content)), *(f"problem: {found}; {cure}" for found, cure in problems)]
-    emit({**content, "problems": told}, as_json=as_json, lines=lines)
+    problems_json = [{"found": problem, "cure": remedy} for problem, remedy in problems]
+    lines = [
+        *facts(_status_rows(content)),
+        *(f"problem: {problem}; {remedy}" for problem, remedy in problems),
+    ]
+    emit({**content, "problems": problems_json}, as_json=as_json, lines=lines)
     return ExitCode.FAILED if problems else ExitCode.OK
 
 
 def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
     """Return a (problem, remedy) pair for each problem that a node's status reports."""
-    found = []
+    problems = []
     store, clock, upgrade = content["store"], content.get("clock"), content.get("upgrade")
     if store["state"] != "ok":
-        cure = "free some disk space; the node retries automatically"
-        found.append((f"the node cannot write to its store: {store['reason']}", cure))
+        remedy = "free some disk space; the node retries automatically"
+        problems.append((f"the node cannot write to its store: {store['reason']}", remedy))
     if clock is not None and clock["state"] != "ok":
-        found.append((clock["reason"], clock["cure"]))
+        problems.append((clock["reason"], clock["cure"]))
     if content.get("mining_failure"):
-        found.append(
+        problems.append(
             (content["mining_failure"], "fix the cause or change mining_backend, then restart the node")
         )
     if upgrade is not None and not upgrade["known"]:
         version, height = upgrade["version"], upgrade["activation_height"]
-        found.append(
+        problems.append(
             (
                 (
                     f"this release does not support protocol version {version}, which takes effect at height "
@@ -62,10 +65,10 @@ def troubles(content: dict[str, Any]) -> list[tuple[str, str]]:
                 "install a newer release before then",
             )
         )
-    return found
+    return problems
 
 
-def _told(content: dict[str, Any]) -> list[tuple[str, object]]:
+def _status_rows(content: dict[str, Any]) -> list[tuple[str, object]]:
     sync, pool = content["sync"], content["mempool"]
     behind = f"{sync['behind_by']} blocks behind" if sync["syncing"] else "up to date"
     age = max(content["now_ms"] - content["tip_time_ms"], 0) // 1_000

@@ -36,7 +36,7 @@ def peers() -> None:
 @json_option
 def list_command(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List the connected peers, and those that you added but are not connected."""
-    answer = _ask(api, data_dir, "GET", "/v1/peers")
+    answer = _call_api(api, data_dir, "GET", "/v1/peers")
     emit(answer, as_json=as_json, lines=_peer_lines(answer))
 
 
@@ -70,7 +70,7 @@ def _peer_lines(answer: Mapping[str, Any]) -> list[str]:
 @json_option
 def add(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Add a peer that the node stays connected to, also after a restart."""
-    answer = _ask(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
+    answer = _call_api(api, data_dir, "POST", "/v1/peers", content={"peer": peer})
     emit(
         answer,
         as_json=as_json,
@@ -88,7 +88,7 @@ def remove(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 
     A peer in the node's settings comes back at the next start. To stop a peer from connecting again, ban it.
     """
-    answer = _ask(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
+    answer = _call_api(api, data_dir, "DELETE", "/v1/peers", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} was removed"])
 
 
@@ -120,7 +120,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
     content: dict[str, object] = {"peer": peer, "seconds": _seconds(duration)}
     if reason is not None:
         content["reason"] = reason
-    answer = _ask(api, data_dir, "POST", "/v1/bans", content=content)
+    answer = _call_api(api, data_dir, "POST", "/v1/bans", content=content)
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is banned until {_time(answer['until_ms'])}"])
 
 
@@ -131,7 +131,7 @@ def ban(*, peer: str, duration: str, reason: str | None, api: str, data_dir: Dat
 @json_option
 def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Lift a ban. Give PEER as `facechain peers bans` shows it."""
-    answer = _ask(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
+    answer = _call_api(api, data_dir, "DELETE", "/v1/bans", query={"peer": peer})
     emit(answer, as_json=as_json, lines=[f"{answer['peer']} is no longer banned"])
 
 
@@ -141,7 +141,7 @@ def unban(*, peer: str, api: str, data_dir: DataDir, as_json: bool) -> None:
 @json_option
 def bans(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """List the bans, with their reasons and when they end."""
-    answer = _ask(api, data_dir, "GET", "/v1/bans")
+    answer = _call_api(api, data_dir, "GET", "/v1/bans")
     rows = [
         (ban["peer"], _time(ban["until_ms"]), "operator" if ban["by_operator"] else "node", ban["reason"])
         for ban in answer["bans"]
@@ -162,7 +162,7 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     The list covers the time since the node started. Nobody is banned for this. Ask the key's owner, because
     the key may have been stolen.
     """
-    answer = _ask(api, data_dir, "GET", "/v1/equivocations")
+    answer = _call_api(api, data_dir, "GET", "/v1/equivocations")
     rows = [
         (
             entry["key"],
@@ -180,7 +180,7 @@ def equivocations(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     emit(answer, as_json=as_json, lines=columns(("KEY", "WHERE", "FIRST", "SECOND", "SEEN"), rows))
 
 
-def _ask(
+def _call_api(
     api: str,
     data_dir: DataDir,
     method: str,
@@ -200,13 +200,13 @@ def _ask(
 
 
 def _seconds(text: str) -> int:
-    found = _DURATION.fullmatch(text.strip())
-    if found is None:
+    match = _DURATION.fullmatch(text.strip())
+    if match is None:
         raise UsageError(
             f"--for {text[:80]!r} is not a duration",
             advice="write a number followed by s, m, h or d, such as 30m or 7d",
         )
-    return int(found[1]) * _SECONDS[found[2]]
+    return int(match[1]) * _SECONDS[match[2]]
 
 
 def _time(milliseconds: int) -> str:

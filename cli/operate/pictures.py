@@ -35,7 +35,7 @@ def hide_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """
     from ...node.pictures.hidden import hide
 
-    for digest in _files(image, api, data_dir):
+    for digest in _file_hashes(image, api, data_dir):
         hide(data_dir.hidden_pictures, digest)
         say(f"hidden: {digest.hex()}")
 
@@ -48,7 +48,7 @@ def show_command(*, image: str, api: str, data_dir: DataDir) -> None:
     """Show a hidden image again."""
     from ...node.pictures.hidden import show_again
 
-    for digest in _files(image, api, data_dir):
+    for digest in _file_hashes(image, api, data_dir):
         show_again(data_dir.hidden_pictures, digest)
         say(f"shown: {digest.hex()}")
 
@@ -60,11 +60,11 @@ def list_command(*, data_dir: DataDir, as_json: bool) -> None:
     """List the file hashes of the hidden images."""
     from ...node.pictures.hidden import HiddenPictures
 
-    found = [digest.hex() for digest in HiddenPictures(data_dir.hidden_pictures).all()]
-    emit(found, as_json=as_json, lines=found or ["no hidden images"])
+    hashes = [digest.hex() for digest in HiddenPictures(data_dir.hidden_pictures).all()]
+    emit(hashes, as_json=as_json, lines=hashes or ["no hidden images"])
 
 
-def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
+def _file_hashes(image: str, api: str, data_dir: DataDir) -> set[bytes]:
     """Ask the node for the file hashes of all registrations of `image`, which is a path or a hash."""
     from ...node.client.auditing.audited_image import open_image
     from ...node.client.base.access import ask_node
@@ -75,8 +75,8 @@ def _files(image: str, api: str, data_dir: DataDir) -> set[bytes]:
         opened = open_image(Path(image))
         digest = opened.pixel_hash or opened.file_hash
     digest = digest or read_hash("IMAGE|HASH, unless it is an existing file,", image)
-    found = ask_node(api, data_dir, lambda client: client.registrations(digest))
-    files = {item.file_hash for item in found if item.file_hash is not None}
+    registrations = ask_node(api, data_dir, lambda client: client.registrations(digest))
+    files = {item.file_hash for item in registrations if item.file_hash is not None}
     if not files:
         raise NotFoundError(f"no registered image has the hash {digest.hex()}")
     return files

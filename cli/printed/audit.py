@@ -46,19 +46,19 @@ def headline(audit: Audit) -> str:
 
 def plain_headline(text: str) -> str:
     """Reword the headline of a verified image for text output. JSON and CSV keep the original for compatibility."""
-    found = _VERIFIED.match(text)
-    if found is None:
+    match = _VERIFIED.match(text)
+    if match is None:
         return text
-    claim = claimed_as(has_replaced_faces=found["claim"] == REPLACED_FACES)
-    return f"registered as {claim}{found['reproduced'] or ''}{text[found.end() :]}"
+    claim = claimed_as(has_replaced_faces=match["claim"] == REPLACED_FACES)
+    return f"registered as {claim}{match['reproduced'] or ''}{text[match.end() :]}"
 
 
 def judgement_json(audit: Audit) -> dict[str, Any]:
     """Return the JSON fields with an audit's result, severity, headline and reasons."""
-    found = audit.judgement
+    judgement = audit.judgement
     return {
         "result": audit.result.value,
-        "severity": None if found is None else found.severity.label,
+        "severity": None if judgement is None else judgement.severity.label,
         "headline": headline(audit),
         "reasons": [
             {
@@ -67,7 +67,7 @@ def judgement_json(audit: Audit) -> dict[str, Any]:
                 "text": reason.text,
                 "remedy": reason.remedy or None,
             }
-            for reason in (() if found is None else found.reasons)
+            for reason in (() if judgement is None else judgement.reasons)
         ],
     }
 
@@ -100,12 +100,12 @@ def audit_json(audit: Audit) -> dict[str, Any]:
 def _match_json(audit: Audit) -> dict[str, Any] | None:
     from ...media.pixels.perceptual import MATCH_FALSE_RATE_BOUND, MATCH_PAIRS_MEASURED
 
-    found = None if audit.lookup is None else audit.lookup.match_json()
-    if found is None:
+    match = None if audit.lookup is None else audit.lookup.match_json()
+    if match is None:
         return None
     return {
-        **found,
-        "recomputed_from_pixels": found["comparison"] is not None,
+        **match,
+        "recomputed_from_pixels": match["comparison"] is not None,
         "false_match_rate_bound": MATCH_FALSE_RATE_BOUND,
         "pairs_measured": MATCH_PAIRS_MEASURED,
     }
@@ -225,7 +225,11 @@ def audit_lines(audit: Audit, *, trust_option: str = "--trust-network") -> list[
             if audit.network_trusted
             else f"not confirmed: give the network that you trust with {trust_option}"
         )
-        rows = (*_story_rows(claim.story, trust=trust), *_file_row(audit, claim.story), *_voucher_row(claim))
+        rows = (
+            *_provenance_rows(claim.story, trust=trust),
+            *_file_row(audit, claim.story),
+            *_trust_anchor_row(claim),
+        )
         lines += ["", *facts(rows)]
     lines += ["", *verdict_lines(claim.verdict)]
     others = [item for item in audit.claims if item is not claim]
@@ -305,7 +309,7 @@ def _file_row(audit: Audit, story: Story) -> Iterator[tuple[str, object]]:
         yield "file", "not published"
 
 
-def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:
+def _trust_anchor_row(claim: Claim) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.judgement import Voucher
     from ...consensus.audit.search import moment
 
@@ -319,7 +323,7 @@ def _voucher_row(claim: Claim) -> Iterator[tuple[str, object]]:
         yield "trust anchor", f"{words[claim.judged.voucher]}, as of {moment(claim.judged.as_of_ms)}"
 
 
-def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
+def _provenance_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
     from ...consensus.audit.search import moment
     from ...consensus.kinds import StageType
     from ...consensus.records import NO_CLUSTER
@@ -335,10 +339,10 @@ def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
     yield "cluster", NONE if record.cluster == NO_CLUSTER else record.cluster
     yield "model", _stage_line(story.model, story.author)
     for name, kind in (("training data", StageType.DATASET), ("privacy", StageType.PRIVACY)):
-        found = story.of_type(kind)
-        for fact in found:
+        stages = story.of_type(kind)
+        for fact in stages:
             yield name, _stage_line(fact, story.author)
-        if not found:
+        if not stages:
             yield name, "no record"
     yield (
         "release filter",
@@ -361,7 +365,7 @@ def _story_rows(story: Story, *, trust: str) -> Iterator[tuple[str, object]]:
 def _stage_line(fact: StageFact | None, author: bytes) -> str:
     if fact is None:
         return NONE
-    line = _stage_facts(fact.stage)
+    line = _stage_summary(fact.stage)
     if warning := epsilon_warning(dict(fact.stage.details)):
         line += f"; WARNING: {warning}"
     if fact.author != author:
@@ -369,7 +373,7 @@ def _stage_line(fact: StageFact | None, author: bytes) -> str:
     return "; ".join((line, *(f"WITHDRAWN: {reason} ({by.hex()})" for by, reason in fact.retractions)))
 
 
-def _stage_facts(stage: Stage) -> str:
+def _stage_summary(stage: Stage) -> str:
     from ...consensus.kinds import StageType
     from ...media.marks.model import VERSION_DETAIL, model_label, version_in
 

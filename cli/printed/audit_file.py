@@ -34,9 +34,9 @@ class AuditFile:
         file.seek(self._earlier.kept_bytes)
         file.truncate()
         if self._earlier.needs_line_end:
-            self._put("")
+            self._write_line("")
         if self._is_csv and not self._earlier.columns:
-            self._put(csv_heading())
+            self._write_line(csv_heading())
 
     def has(self, name: str) -> bool:
         """Return whether the file already has a result for the image `name`."""
@@ -48,10 +48,12 @@ class AuditFile:
     def add(self, item: Audited) -> None:
         """Append a result in the file's existing format and encoding, and flush it."""
         columns, delimiter = self._earlier.columns or COLUMNS, self._earlier.delimiter
-        self._put(csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item))
+        self._write_line(
+            csv_line(item, columns=columns, delimiter=delimiter) if self._is_csv else json_line(item)
+        )
         self.rows.append(row_of(item))
 
-    def _put(self, line: str) -> None:
+    def _write_line(self, line: str) -> None:
         self._file.write(self._encoded(line + self._earlier.line_end))
         self._file.flush()
 

@@ -17,42 +17,42 @@ if TYPE_CHECKING:
     from ...consensus.payloads import Stage
 
 _INTERVAL: Final = re.compile(r"mia_([a-z]+)_(\w+)_auc_interval")
-_LEAST: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")
-_GUESSING: Final = 0.5
+_LOWER_BOUND: Final = re.compile(r"[01](?:\.\d{1,9})?(?= to )")
+_CHANCE_AUC: Final = 0.5
 _GUARANTEE: Final = ("dp_delta", "dp_unit")
 
 
 def privacy_line(stage: Stage) -> str:
     """Return a one-line summary of a privacy stage's guarantee and membership inference results."""
     facts = dict(stage.details)
-    parts, told = [stage.name], 0
+    parts, shown = [stage.name], 0
     if all(name in facts for name in _GUARANTEE):
         parts[0] += f", δ = {facts['dp_delta']} per {facts['dp_unit']}"
-        told += len(_GUARANTEE)
+        shown += len(_GUARANTEE)
     if NOT_COVERED in facts:
         parts.append(f"the guarantee does not cover {facts[NOT_COVERED]}")
-        told += 1
+        shown += 1
     attacks = _attacks(facts)
     if attacks:
-        succeed = [f"{name} (AUC {auc})" for name, auc, least in attacks if least > _GUESSING]
-        told += len(attacks)
+        succeed = [f"{name} (AUC {auc})" for name, auc, lower_bound in attacks if lower_bound > _CHANCE_AUC]
+        shown += len(attacks)
         parts.append(
             f"attacks that succeed: {', '.join(succeed)}"
             if succeed
             else f"none of {len(attacks)} attacks succeeds"
         )
-    if more := len(facts) - told:
+    if more := len(facts) - shown:
         parts.append(f"--json shows {more} more {'detail' if more == 1 else 'details'}")
     return "; ".join(parts)
 
 
 def _attacks(facts: Mapping[str, str]) -> list[tuple[str, str, float]]:
     """Return the name, the AUC and the lower bound of the AUC's confidence interval for each measured attack."""
-    found = []
+    attacks = []
     for key, value in sorted(facts.items()):
-        name, least = _INTERVAL.fullmatch(key), _LEAST.match(value)
+        name, lower_bound = _INTERVAL.fullmatch(key), _LOWER_BOUND.match(value)
         auc = facts.get(key.removesuffix("_interval"))
-        if name is not None and least is not None and auc is not None:
+        if name is not None and lower_bound is not None and auc is not None:
             unit, attack = name.groups()
-            found.append((f"{attack.replace('_', ' ')} by {unit}", auc, float(least.group())))
-    return found
+            attacks.append((f"{attack.replace('_', ' ')} by {unit}", auc, float(lower_bound.group())))
+    return attacks

@@ -39,7 +39,7 @@ _SEVERITY: Final = {
     ExitCode.WITHDRAWN: 4,
     ExitCode.FAILED: 5,
 }
-_NO_ANSWER: Final = 3
+_INCONCLUSIVE_SEVERITY: Final = 3
 """The severity of every exit code that `_SEVERITY` does not list. These codes mean an inconclusive audit."""
 
 
@@ -78,12 +78,12 @@ def text_line(item: Audited) -> str:
 def json_line(item: Audited) -> str:
     """Return one image's audit as a line of JSON, with all the fields of `facechain audit --json`."""
     row = row_of(item)
-    found: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
+    content: dict[str, Any] = {"subject": row.subject, "exit_code": row.exit_code}
     if item.audit is None:
-        found |= {"result": row.result, "headline": _headline(item)}
+        content |= {"result": row.result, "headline": _headline(item)}
     else:
-        found |= audit_json(item.audit)
-    return json.dumps(found)
+        content |= audit_json(item.audit)
+    return json.dumps(content)
 
 
 def csv_heading() -> str:
@@ -127,11 +127,11 @@ def cell(value: object) -> str:
 def summary(rows: Iterable[Row]) -> dict[str, Any]:
     """Return the number of images with each result, and the most severe exit code."""
     results: Counter[str] = Counter()
-    gravest = int(ExitCode.OK)
+    most_severe = int(ExitCode.OK)
     for row in rows:
         results[row.result] += 1
-        gravest = max(gravest, row.exit_code, key=_severity)
-    return {"audited": results.total(), "results": dict(results.most_common()), "exit_code": gravest}
+        most_severe = max(most_severe, row.exit_code, key=_severity)
+    return {"audited": results.total(), "results": dict(results.most_common()), "exit_code": most_severe}
 
 
 def summary_line(content: dict[str, Any]) -> str:
@@ -141,7 +141,7 @@ def summary_line(content: dict[str, Any]) -> str:
 
 
 def _severity(code: int) -> int:
-    return _SEVERITY.get(ExitCode(code), _NO_ANSWER)
+    return _SEVERITY.get(ExitCode(code), _INCONCLUSIVE_SEVERITY)
 
 
 def _headline(item: Audited) -> str:

@@ -17,26 +17,28 @@ if TYPE_CHECKING:
 
 def detection_json(item: Detected) -> dict[str, Any]:
     """Return one image's detection result as the object that --json prints."""
-    told = {"picture": shown(item.name), "exit_code": int(item.exit_code)}
+    content = {"picture": shown(item.name), "exit_code": int(item.exit_code)}
     if item.found is None:
-        return {**told, "result": UNREADABLE, "headline": item.error, "layers": []}
-    return {**told, **item.found.as_json()}
+        return {**content, "result": UNREADABLE, "headline": item.error, "layers": []}
+    return {**content, **item.found.as_json()}
 
 
 def detection_lines(item: Detected) -> list[str]:
     """Return one image's detection result as text lines, with a table row for each signal."""
     if item.found is None:
         return [_line(item)]
-    found = item.found
-    lines = [f"{found.finding.value.upper().replace('-', ' ')}: {found.headline}", *found.notes]
-    if found.match is not None and found.match.comparison is not None:
-        lines += map(sentence, comparison_lines(found.match.comparison))
+    verdict = item.found
+    lines = [f"{verdict.finding.value.upper().replace('-', ' ')}: {verdict.headline}", *verdict.notes]
+    if verdict.match is not None and verdict.match.comparison is not None:
+        lines += map(sentence, comparison_lines(verdict.match.comparison))
     rows = [
         (signal.layer.label, signal.sure or "", short_hashes(shown(plain_headline(signal.text))))
-        for signal in found.layers
+        for signal in verdict.layers
     ]
     omitted = (
-        ["", "Not checked:", *(f"  {shown(text)}" for text in found.not_checked)] if found.not_checked else []
+        ["", "Not checked:", *(f"  {shown(text)}" for text in verdict.not_checked)]
+        if verdict.not_checked
+        else []
     )
     return [*map(shown, lines), "", *columns(("SIGNAL", "CONFIDENCE", "RESULT"), rows), *omitted]
 

@@ -25,9 +25,9 @@ DELIMITERS: Final = ",;\t|"
 HEADING_LINES_MAX: Final = 20
 """How many lines are searched for the CSV header row, which may follow titles or Excel's `sep=` line."""
 
-_NEEDED: Final = ("subject", "result", "exit_code")
+_REQUIRED_COLUMNS: Final = ("subject", "result", "exit_code")
 _WHOLE_NUMBER: Final = re.compile(r"\s*(\d+)([.,]0*)?\s*")
-_MARK: Final = "\ufeff"
+_BYTE_ORDER_MARK: Final = "\ufeff"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -47,13 +47,13 @@ class EarlierAnswers:
 
 def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
     """Parse an open `audit --out` file. Raises UsageError with the number of the first line that is not a result."""
-    found = EarlierAnswers(encoding=_encoding_of(file))
+    earlier = EarlierAnswers(encoding=_encoding_of(file))
     file.seek(0)
-    errors = "replace" if found.encoding.startswith("utf-16") else "surrogateescape"
-    text = io.TextIOWrapper(file, found.encoding, errors, newline="")
-    lines = _Lines(text, found, errors)
+    errors = "replace" if earlier.encoding.startswith("utf-16") else "surrogateescape"
+    text = io.TextIOWrapper(file, earlier.encoding, errors, newline="")
+    lines = _Lines(text, earlier, errors)
     try:
-        (_read_csv if is_csv else _read_json)(lines, found)
+        (_read_csv if is_csv else _read_json)(lines, earlier)
     except (ValueError, TypeError, LookupError, RecursionError, OverflowError, csv.Error) as error:
         if not lines.is_broken_off(csv_heading() if is_csv else JSON_START):
             number, line = lines.first_not_kept
@@ -63,15 +63,15 @@ def read_earlier(path: Path, file: BinaryIO, *, is_csv: bool) -> EarlierAnswers:
             ) from error
     finally:
         text.detach()
-    return found
+    return earlier
 
 
 class _Lines:
     """Iterates over a file's lines, and records the size and line ending of those that were parsed successfully."""
 
-    def __init__(self, text: Iterator[str], found: EarlierAnswers, errors: str) -> None:
+    def __init__(self, text: Iterator[str], earlier: EarlierAnswers, errors: str) -> None:
         self._text = text
-        self._found = found
+        self._earlier = earlier
         self._errors = errors
         self._kept = 0
         self._pending: list[str] = []
@@ -81,7 +81,7 @@ class _Lines:
 
     def __next__(self) -> str:
         self._pending.append(next(self._text))
-        return self._pending[-1].removeprefix(_MARK)
+        return self._pending[-1].removeprefix(_BYTE_ORDER_MARK)
 
     @property
     def is_ended(self) -> bool:
@@ -90,15 +90,15 @@ class _Lines:
 
     @property
     def first_not_kept(self) -> tuple[int, str]:
-        return self._kept + 1, self._pending[0].removeprefix(_MARK)
+        return self._kept + 1, self._pending[0].removeprefix(_BYTE_ORDER_MARK)
 
     def keep(self) -> None:
         """Mark all lines read so far as successfully parsed."""
         for line in self._pending:
-            self._found.kept_bytes += len(line.encode(self._found.encoding, self._errors))
+            self._earlier.kept_bytes += len(line.encode(self._earlier.encoding, self._errors))
             end = line[len(line.rstrip("\r\n")) :]
-            self._found.line_end = end or self._found.line_end
-            self._found.needs_line_end = not end and line != _MARK
+            self._earlier.line_end = end or self._earlier.line_end
+            self._earlier.needs_line_end = not end and line != _BYTE_ORDER_MARK
         self._kept += len(self._pending)
         self._pending.clear()
 
@@ -112,32 +112,32 @@ class _Lines:
             return False
         line = self.first_not_kept[1]
         is_ours = start.startswith(line) or (start == JSON_START and line.startswith(start))
-        return is_ours or bool(self._found.rows or self._found.columns)
+        return is_ours or bool(self._earlier.rows or self._earlier.columns)
 
 
-def _read_json(lines: _Lines, found: EarlierAnswers) -> None:
+def _read_json(lines: _Lines, earlier: EarlierAnswers) -> None:
     for line in lines:
         if line.strip():
             content = json.loads(line)
-            found.rows.append(_row(*(str(content[name]) for name in _NEEDED)))
+            earlier.rows.append(_row(*(str(content[name]) for name in _REQUIRED_COLUMNS)))
         lines.keep()
 
 
-def _read_csv(lines: _Lines, found: EarlierAnswers) -> None:
-    _read_heading(lines, found)
-    if not found.columns:
+def _read_csv(lines: _Lines, earlier: EarlierAnswers) -> None:
+    _read_heading(lines, earlier)
+    if not earlier.columns:
         return
-    places = [found.columns.index(name) for name in _NEEDED]
-    width = 1 + max(place for place, name in enumerate(found.columns) if name in COLUMNS)
-    for cells in csv.reader(lines, delimiter=found.delimiter, strict=True):
+    places = [earlier.columns.index(name) for name in _REQUIRED_COLUMNS]
+    width = 1 + max(place for place, name in enumerate(earlier.columns) if name in COLUMNS)
+    for cells in csv.reader(lines, delimiter=earlier.delimiter, strict=True):
         if len(cells) < width and not lines.is_ended:
             raise ValueError("an answer that was broken off")
         if any(cell.strip() for place, cell in enumerate(cells) if place in places):
-            found.rows.append(_row(*(cells[place] for place in places)))
+            earlier.rows.append(_row(*(cells[place] for place in places)))
         lines.keep()
 
 
-def _read_heading(lines: _Lines, found: EarlierAnswers) -> None:
+def _read_heading(lines: _Lines, earlier: EarlierAnswers) -> None:
     is_blank = True
     for line in islice(lines, HEADING_LINES_MAX):
         is_blank = is_blank and not line.strip()
@@ -145,8 +145,8 @@ def _read_heading(lines: _Lines, found: EarlierAnswers) -> None:
             names = tuple(
                 "_".join(name.lower().split()) for name in next(csv.reader([line], delimiter=delimiter), ())
             )
-            if set(_NEEDED) <= set(names) and (lines.is_ended or set(COLUMNS) <= set(names)):
-                found.delimiter, found.columns = delimiter, names
+            if set(_REQUIRED_COLUMNS) <= set(names) and (lines.is_ended or set(COLUMNS) <= set(names)):
+                earlier.delimiter, earlier.columns = delimiter, names
                 lines.keep()
                 return
     if not is_blank or next(lines, None) is not None:

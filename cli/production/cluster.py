@@ -61,22 +61,24 @@ def cluster(
 
     options = replace(clustering, components=components)
     faces = open_array(images) if images.suffix == ARRAY_SUFFIX else load_faces(images, None)
-    found = cluster_images(faces.images, options=options, seed=parse_seed(seed))
-    digest = write_clustering(found, faces.names, faces.images, out)
+    result = cluster_images(faces.images, options=options, seed=parse_seed(seed))
+    digest = write_clustering(result, faces.names, faces.images, out)
     if umap:
-        write_umap(found, out, seed=parse_seed(seed))
+        write_umap(result, out, seed=parse_seed(seed))
     before = read_stages(images / STAGE_FILE) if images.is_dir() else ()
-    write_stages(out, extend(before, clustering_record(found, options, before[-1].label if before else None)))
+    write_stages(
+        out, extend(before, clustering_record(result, options, before[-1].label if before else None))
+    )
     show(
         {
             "out": str(out),
             "images": len(faces),
-            "withheld": len(faces) - int(found.sizes.sum()),
-            "clusters": len(found.centroids),
-            "smallest": int(found.sizes.min()),
-            "largest": int(found.sizes.max()),
-            "variance_kept": round(found.explained, 4),
-            **measure_quality(found, seed=parse_seed(seed)).to_json(),
+            "withheld": len(faces) - int(result.sizes.sum()),
+            "clusters": len(result.centroids),
+            "smallest": int(result.sizes.min()),
+            "largest": int(result.sizes.max()),
+            "variance_kept": round(result.explained, 4),
+            **measure_quality(result, seed=parse_seed(seed)).to_json(),
             "model_sha256": digest.hex(),
         },
         as_json=as_json,

@@ -122,7 +122,7 @@ def evaluate(
     faces = load_faces(data, loaded.config.generator.resolution)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
     with step_bars() as report:
-        found = evaluation.evaluate(
+        result = evaluation.evaluate(
             loaded,
             faces,
             networks,
@@ -131,36 +131,36 @@ def evaluate(
             on_progress=report,
         )
     if earlier is not None:
-        found = join_earlier(found, earlier)
+        result = join_earlier(result, earlier)
     if out is not None:
-        document = evaluation.write_evaluation(found, out)
-        write_stages(out, extend(stages, evaluation.evaluation_record(found, document, stages)))
+        document = evaluation.write_evaluation(result, out)
+        write_stages(out, extend(stages, evaluation.evaluation_record(result, document, stages)))
         say(f"written: {out / evaluation.REPORT_FILE}, {out / STAGE_FILE}")
-    emit(found.to_json(), as_json=as_json, lines=_lines(found))
+    emit(result.to_json(), as_json=as_json, lines=_lines(result))
 
 
-def _lines(found: "Evaluation") -> list[str]:
+def _lines(result: "Evaluation") -> list[str]:
     lines = []
-    for measure in found.measures:
+    for measure in result.measures:
         interval = f" [{measure.low:.4g}, {measure.high:.4g}]" if measure.low is not None else ""
         against = f" against {measure.right}" if measure.right else ""
         stamp = f"  ({measure.stamp})" if measure.stamp else ""
         lines.append(f"{measure.name:<34} {measure.value:>10.4g}{interval}  {measure.left}{against}{stamp}")
-    if found.judgement is not None:
-        matrix = found.judgement
+    if result.judgement is not None:
+        matrix = result.judgement
         lines.append(
             f"discriminator: {matrix.true_real} of {matrix.true_real + matrix.false_fake} held-out faces "
             f"and {matrix.true_fake} of {matrix.true_fake + matrix.false_real} fakes recognised at "
             f"{matrix.threshold_method}, area {matrix.auc:.3f} [{matrix.auc_interval[0]:.3f}, "
             f"{matrix.auc_interval[1]:.3f}]"
         )
-    codec = found.codec
+    codec = result.codec
     lines.append(
         f"PNG {codec.png_encode_ms:g} ms to encode and {codec.png_decode_ms:g} ms to decode, commitment "
         f"{codec.commit_ms:g} ms, {codec.png_bytes} bytes per image"
     )
     lines += [
         f"speed at {item.batch}: {item.images_per_second:g} images/s, {item.latency_ms:g} ms per call"
-        for item in found.speed
+        for item in result.speed
     ]
     return lines

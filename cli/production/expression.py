@@ -227,12 +227,12 @@ def evaluate(
             advice="use: facechain expression predict",
         )
     loaded = _open_classifier(classifier)
-    found = _load(data, loaded.config.classifier.resolution)
-    say(f"found {_counts(found.usage_counts())}; {_counts(found.class_counts())}")
-    chosen = _choose(found, usages)
+    faces = _load(data, loaded.config.classifier.resolution)
+    say(f"found {_counts(faces.usage_counts())}; {_counts(faces.class_counts())}")
+    chosen = _choose(faces, usages)
     probabilities = _predict(loaded, chosen, device)
     scores = score(probabilities, chosen.labels)
-    content = scores_content(scores, chosen, loaded) | _without_copies(found, chosen, probabilities)
+    content = scores_content(scores, chosen, loaded) | _without_copies(faces, chosen, probabilities)
     if as_json:
         emit_line(content)
         return
@@ -240,13 +240,13 @@ def evaluate(
 
 
 def _without_copies(
-    found: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
+    faces: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
 ) -> dict[str, Any]:
     """Score only the images that are not exact copies of training images. Return {} if that does not apply."""
     from ...gan.expression.faces import TRAINING
     from ...gan.expression.scores import score
 
-    fresh = ~chosen.copies_of(found.of_usage(TRAINING))
+    fresh = ~chosen.copies_of(faces.of_usage(TRAINING))
     if fresh.all() or not fresh.any() or TRAINING in chosen.usages:
         return {}
     return {"without_training_copies": headline(score(probabilities[fresh], chosen.labels[fresh]))}
@@ -257,12 +257,12 @@ def emit_line(content: dict[str, Any]) -> None:
     show_json(content)
 
 
-def _choose(found: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
+def _choose(faces: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
     from ...gan.expression.labels import TRAINING, USAGES, usage_of
 
-    counts = found.usage_counts()
+    counts = faces.usage_counts()
     wanted = tuple(map(usage_of, usages)) or tuple(name for name in counts if name != TRAINING)
-    chosen = found.of_usage(*wanted)
+    chosen = faces.of_usage(*wanted)
     if len(chosen) == 0:
         raise UsageError(
             f"no images have the usage {' or '.join(wanted)}" if wanted else "all images are for training",
@@ -348,8 +348,8 @@ def show_table(*, table: Path, as_json: bool) -> None:
     from ...gan.expression.annotation import read_annotation
     from ...gan.expression.records import read_table
 
-    found = read_annotation(table) if table.is_dir() else read_table(table)
-    _show_table(found, [], as_json=as_json)
+    predictions = read_annotation(table) if table.is_dir() else read_table(table)
+    _show_table(predictions, [], as_json=as_json)
 
 
 def _annotation_path(images: tuple[Path, ...]) -> Path:
@@ -364,9 +364,9 @@ def _annotation_path(images: tuple[Path, ...]) -> Path:
 def _show_table(table: "ExpressionTable", written: list[str], *, as_json: bool) -> None:
     from ...gan.expression.distribution import distribution
 
-    found = distribution(table.probabilities())
-    content = distribution_content(found, table.classifier, written)
-    emit(content, as_json=as_json, lines=distribution_lines(found, content))
+    summary = distribution(table.probabilities())
+    content = distribution_content(summary, table.classifier, written)
+    emit(content, as_json=as_json, lines=distribution_lines(summary, content))
 
 
 def _open_classifier(path: Path | None) -> "LoadedClassifier":

@@ -152,7 +152,7 @@ def _lines(report: "PrivacyReport") -> list[str]:
         "membership inference (0.5 is guessing; intervals hold 95%)",
         *columns(
             ("attack", "unit", "members", "others", "AUC", "interval", "TPR at 0.1% FPR", "TPR at 1% FPR"),
-            [*(_row(attack) for attack in report.attacks), *_bound(report)],
+            [*(_row(attack) for attack in report.attacks), *_guarantee_row(report)],
         ),
         f"succeeds: {', '.join(leaks) or 'none'}",
         *_verifier_lines(report),
@@ -166,13 +166,13 @@ def _lines(report: "PrivacyReport") -> list[str]:
 
 
 def _verifier_lines(report: "PrivacyReport") -> list[str]:
-    found = report.measured
-    if "verifier" not in found:
+    measured = report.measured
+    if "verifier" not in measured:
         return []
     return [
         "",
-        f"A face verifier accepts {found['verifier_accepts_generated']:.1%} of the generated faces as a training person,",
-        f"and {found['verifier_accepts_strangers']:.1%} of the real faces of strangers.",
+        f"A face verifier accepts {measured['verifier_accepts_generated']:.1%} of the generated faces as a training person,",
+        f"and {measured['verifier_accepts_strangers']:.1%} of the real faces of strangers.",
     ]
 
 
@@ -188,11 +188,11 @@ def _row(attack: "Attack") -> tuple[str, ...]:
     )
 
 
-def _bound(report: "PrivacyReport") -> list[tuple[str, ...]]:
+def _guarantee_row(report: "PrivacyReport") -> list[tuple[str, ...]]:
     """Return the table row with the highest true positive rates that the (ε, δ) guarantee allows any attack."""
-    found = [f"at most {share:.2%}" for share in report.bounds.values()]
+    cells = [f"at most {share:.2%}" for share in report.bounds.values()]
     name = f"any attack, by ε and δ per {report.guarantee.get('dp_unit')}"
-    return [(name, "", "", "", "", "", *found)] if found else []
+    return [(name, "", "", "", "", "", *cells)] if cells else []
 
 
 def _operating(point: "OperatingPoint") -> str:

@@ -62,7 +62,7 @@ STORE_FOLDER = "images"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Reference:
+class _FilterOptions:
     """The options of the release filter. `faces` is the training data set, or None to filter nothing."""
 
     faces: Path | None
@@ -78,7 +78,7 @@ class _Reference:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Batch:
+class _BatchOptions:
     """The options that define the batch: its size, seed, clustering and visibility."""
 
     count: int
@@ -104,7 +104,7 @@ class _Batch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Cluster:
+class _EngineOptions:
     """The options that choose whether images are generated in this process or on a Ray cluster."""
 
     engine: str
@@ -216,19 +216,27 @@ class _Cluster:
 @device_option
 @json_option
 @gathered(
-    "asked", _Batch, "count", "seed", "micro_batch", "clustering", "private", "encrypt", "model_statement"
+    "asked",
+    _BatchOptions,
+    "count",
+    "seed",
+    "micro_batch",
+    "clustering",
+    "private",
+    "encrypt",
+    "model_statement",
 )
-@gathered("cluster", _Cluster, "engine", "workers", "ray_address")
-@gathered("reference", _Reference, "faces", "filter_kind", "false_match_rate", "holdout_share")
+@gathered("cluster", _EngineOptions, "engine", "workers", "ray_address")
+@gathered("reference", _FilterOptions, "faces", "filter_kind", "false_match_rate", "holdout_share")
 @target_options
 @settled_interpreter()  # tunes the interpreter for torch's and scikit-learn's many objects, and for two threads
 def produce(
     *,
-    asked: _Batch,
+    asked: _BatchOptions,
     out: Path,
-    reference: _Reference,
+    reference: _FilterOptions,
     store_url: str | None,
-    cluster: _Cluster,
+    cluster: _EngineOptions,
     expression: bool,
     is_marked: bool,
     watermark: "WatermarkChoice",
@@ -357,7 +365,7 @@ def _check_options(
         raise UsageError(f"--model-statement must be 64 lower-case hex digits, not {model_statement!r}")
 
 
-def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
+def _release_filter(reference: _FilterOptions, loaded: "LoadedGenerator") -> "ReleaseFilter | None":
     if reference.faces is None:
         say(
             "no --reference is given, so the faces are not compared with real people: the batch will name no "
@@ -376,7 +384,7 @@ def _release_filter(reference: _Reference, loaded: "LoadedGenerator") -> "Releas
 
 
 def _ray_work(
-    loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _Reference
+    loaded: "LoadedGenerator", options: "ProduceOptions", store: "ImageStore", reference: _FilterOptions
 ) -> "RayWork":
     """Return the job description for Ray workers. Each worker builds its own release filter from it."""
     from ...gan.batch.ray_engine import RayWork
@@ -403,7 +411,7 @@ def _ray_work(
 
 
 @contextmanager
-def _engine(work: "RayWork | None", cluster: _Cluster) -> "Iterator[Engine | None]":
+def _engine(work: "RayWork | None", cluster: _EngineOptions) -> "Iterator[Engine | None]":
     """Join or start a Ray cluster and yield an engine for `work`. Without `work`, yield None to compute locally."""
     if work is None:
         yield None

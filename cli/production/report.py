@@ -100,7 +100,7 @@ def report(
         batch=batch,
         receipt=receipt,
         ablation=ablation,
-        real=None if faces is None else _unseen(run, faces),
+        real=None if faces is None else _held_out_faces(run, faces),
         mined=mine_blocks(mining_blocks) if mining_blocks else None,
         watts=watts,
     )
@@ -113,7 +113,7 @@ def report(
     )
 
 
-def _unseen(run: Path, faces: Path) -> "Pixels":
+def _held_out_faces(run: Path, faces: Path) -> "Pixels":
     """Return photographs of the people who were held out from training, each of a different person if possible."""
     from ...gan.report.unseen import unseen_faces
 
@@ -146,7 +146,7 @@ def mine_blocks(count: int) -> "MinedBlocks":
             nonce=0,
         )
         started = time.perf_counter()
-        nonce = _find(header.midstate_prefix(), target)
+        nonce = _find_nonce(header.midstate_prefix(), target)
         seconds.append(time.perf_counter() - started)
         hashes += nonce + 1
         previous = header.with_nonce(nonce).hash
@@ -160,7 +160,7 @@ def mine_blocks(count: int) -> "MinedBlocks":
     )
 
 
-def _find(prefix: bytes, target: int) -> int:
+def _find_nonce(prefix: bytes, target: int) -> int:
     from ...node.mining.search import search
 
     start = 0

@@ -141,13 +141,13 @@ def train(
     then continues exactly as if it had not been interrupted. Under torchrun, the processes share each batch.
     """
     weights = _open_start(start)
-    own = _own_settings(out) if resume and out is not None else None
+    own = _saved_settings(out) if resume and out is not None else None
     if own is None:
         chosen = with_privacy(_preset(preset, images, seed), epsilon=dp_epsilon, delta=dp_delta, unit=dp_unit)
         config = made_private(_override(chosen if weights is None else weights.of(chosen), assignments))
     else:
         config, holdout_share = own.config, own.holdout_share
-        _tell_overruled(own, weights, assignments)
+        _report_ignored_options(own, weights, assignments)
     if dry_run:
         _print_plan(config)
         return ExitCode.OK
@@ -197,13 +197,15 @@ def _finish(run: "TrainingRun", checkpoint_images: int, evaluate: int, *, as_jso
     return result.finished
 
 
-def _own_settings(folder: Path) -> "OwnSettings | None":
+def _saved_settings(folder: Path) -> "OwnSettings | None":
     from ...gan.training.own_settings import read_own_settings
 
     return read_own_settings(folder)
 
 
-def _tell_overruled(own: "OwnSettings", weights: "Start | None", assignments: tuple[str, ...]) -> None:
+def _report_ignored_options(
+    own: "OwnSettings", weights: "Start | None", assignments: tuple[str, ...]
+) -> None:
     """Report which of the given options a resumed run ignores in favour of its saved settings. Only rank 0 prints."""
     if int(os.environ.get("RANK", "0")):
         return

@@ -58,9 +58,9 @@ def attest(
     from ...consensus.kinds import Kind
     from ...node.client.auditing.attestation import draft_attestation
 
-    found = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)
-    story, payload = draft_attestation(found, claim=claim, note=note)
-    if not render_again(story, means, api=api, data_dir=data_dir):
+    audit = run_audit(str(image), trust_network=None, api=api, data_dir=data_dir)
+    provenance, payload = draft_attestation(audit, claim=claim, note=note)
+    if not render_again(provenance, means, api=api, data_dir=data_dir):
         raise CheckFailedError(
             "generating the image again did not give the registered pixels",
             advice=(

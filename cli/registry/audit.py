@@ -107,8 +107,8 @@ def audit(
         return audit_many(
             subjects, out=out, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
         )
-    found = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
-    if not found.claims and (images := images_of_batch(found, api=api, data_dir=data_dir)):
+    result = run_audit(subject, trust_network=trust_network, api=api, data_dir=data_dir)
+    if not result.claims and (images := images_of_batch(result, api=api, data_dir=data_dir)):
         if proof is not None or regenerate:
             raise UsageError(
                 f"--proof and --regenerate work with only one image, and this is a batch of {len(images)}"
@@ -117,13 +117,13 @@ def audit(
             images, out=None, trust_network=trust_network, api=api, data_dir=data_dir, as_json=as_json
         )
     if proof is not None:
-        write_proof(found, proof, trust_network=trust_network, api=api, data_dir=data_dir)
-    content, lines = audit_json(found), audit_lines(found)
-    story = None if found.primary is None else found.primary.story
+        write_proof(result, proof, trust_network=trust_network, api=api, data_dir=data_dir)
+    content, lines = audit_json(result), audit_lines(result)
+    provenance = None if result.primary is None else result.primary.story
     is_same = None
     if regenerate:
-        is_same = None if story is None else render_again(story, means, api=api, data_dir=data_dir)
+        is_same = None if provenance is None else render_again(provenance, means, api=api, data_dir=data_dir)
         content["regenerated"] = is_same
         lines.insert(1, f"Generated again: {_RENDERED[is_same]}")
     emit_report(content, as_json=as_json, lines=lines)
-    return found.result.exit_code or (ExitCode.FAILED if is_same is False else ExitCode.OK)
+    return result.result.exit_code or (ExitCode.FAILED if is_same is False else ExitCode.OK)

@@ -55,19 +55,19 @@ def audit_many(
     from ..printed.audit_file import open_audit_file
     from ..printed.audit_rows import json_line, row_of, summary, summary_line, text_line
 
-    trusted, keeper = trusted_and_kept(trust_network, data_dir)
-    given = [item for subject in subjects for item in _given(subject)]
+    trusted, store = trusted_and_kept(trust_network, data_dir)
+    given = [item for subject in subjects for item in _parse_subject(subject)]
     line: Callable[[Audited], str] = json_line if as_json else text_line
     with ExitStack() as stack:
         file = None if out is None else stack.enter_context(open_audit_file(out))
         rows: list[Row] = [] if file is None else file.rows
-        total = sum(1 for _ in _left(given, file, say_left_out))
+        total = sum(1 for _ in _remaining(given, file, say_left_out))
         # Results that are printed to a terminal already show the progress.
         progress = None if file is None and sys.stdout.isatty() else stack.enter_context(bars())
 
         async def run(client: NodeApi) -> None:
             done = 0
-            async for item in audit_each(client, _left(given, file), trusted=trusted, keeper=keeper):
+            async for item in audit_each(client, _remaining(given, file), trusted=trusted, keeper=store):
                 if file is None:
                     show(line(item))
                     rows.append(row_of(item))
@@ -86,7 +86,7 @@ def audit_many(
     return int(content["exit_code"])
 
 
-def _given(subject: str) -> Iterator[Path | str]:
+def _parse_subject(subject: str) -> Iterator[Path | str]:
     """Yield `subject` as a path or a hash. For `-`, yield one for each line of standard input."""
     lines = [subject]
     if subject == STANDARD_INPUT:
@@ -111,7 +111,7 @@ def _read_list() -> list[str]:
     return text.split("\n")
 
 
-def _left(
+def _remaining(
     given: Sequence[Path | str], file: AuditFile | None, on_left_out: Callable[[LeftOut], None] | None = None
 ) -> Iterator[Asked]:
     """Yield each image that has no result in `file` yet, skipping repeated names."""

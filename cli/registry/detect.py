@@ -64,7 +64,7 @@ def detect(
     from ..printed.detection import detection_json, detection_lines, detection_row, detection_summary
 
     is_one = len(pictures) == 1 and not holds_many(pictures[0])
-    found = []
+    results = []
     with node_client(api, data_dir, trust_network) as node:
         for item in node.detect_many(
             pictures,
@@ -73,12 +73,12 @@ def detect(
             trustmarks=TrustMarkReader(trustmark_models, note_at_end),
             on_left_out=say_left_out,
         ):
-            found.append(item)
+            results.append(item)
             if not is_one:
                 show(detection_row(item, as_json=as_json))
     if is_one:
-        emit_report(detection_json(found[0]), as_json=as_json, lines=detection_lines(found[0]))
-        return found[0].exit_code
-    line, exit_code = detection_summary(found)
+        emit_report(detection_json(results[0]), as_json=as_json, lines=detection_lines(results[0]))
+        return results[0].exit_code
+    line, exit_code = detection_summary(results)
     say(line)
     return exit_code

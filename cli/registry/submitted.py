@@ -50,8 +50,8 @@ def receipt(*, batch: str, data_dir: DataDir, as_json: bool) -> None:
         raise NotFoundError(
             f"batch {batch} has no receipt yet", advice="to send it, run `facechain submit --resume`"
         )
-    told = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
-    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
+    shown = {name: content[name] for name in ("images", "level", "confirmations", "missing", "batches")}
+    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 
 
 @outbox.command(epilog=examples("facechain outbox drop 3cfd01b2"))
@@ -83,10 +83,10 @@ def _summary(group: Group) -> dict[str, Any]:
 def _find(data_dir: DataDir, batch: str) -> Group:
     from ...node.client.submitting.outbox import Outbox
 
-    found = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
-    if len(found) != 1:
+    matches = [group for group in Outbox.of(data_dir).groups() if group.path.name.startswith(batch.lower())]
+    if len(matches) != 1:
         raise NotFoundError(
-            f"{batch} matches {len(found)} batches in the outbox, and must match exactly one",
+            f"{batch} matches {len(matches)} batches in the outbox, and must match exactly one",
             advice="to see their IDs, run `facechain outbox list`",
         )
-    return found[0]
+    return matches[0]

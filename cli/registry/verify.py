@@ -79,9 +79,9 @@ def verify(
 
     trusted = trusted_network(network, data_dir)
     if proof is None:
-        keeper = trust_store(trusted, data_dir)
+        store = trust_store(trusted, data_dir)
         answer = RoleAnswer.of(
-            verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=keeper)
+            verify_role_proof(image, height=height, trusted=trusted, headers=headers, keeper=store)
         )
         emit_report(answer.json(), as_json=as_json, lines=answer.lines())
         return answer.exit_code
@@ -90,12 +90,15 @@ def verify(
             "--height applies only to a role proof, and this is the proof of an image", advice="leave it out"
         )
     named = None if trusted is None else trusted.hex()
-    found = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
-    if isinstance(found, Audit):
-        (claim,) = found.claims
-        content = {**judgement_json(found), "network_trusted": found.network_trusted, **claim_json(claim)}
-        lines = audit_lines(found, trust_option="--network")
+    result = verify_proof(image, proof, network=named, headers=headers, data_dir=data_dir.root)
+    if isinstance(result, Audit):
+        (claim,) = result.claims
+        content = {**judgement_json(result), "network_trusted": result.network_trusted, **claim_json(claim)}
+        lines = audit_lines(result, trust_option="--network")
     else:
-        content, lines = {**absence_json(found), "network_trusted": trusted is not None}, absence_lines(found)
+        content, lines = (
+            {**absence_json(result), "network_trusted": trusted is not None},
+            absence_lines(result),
+        )
     emit_report(content, as_json=as_json, lines=lines)
-    return Result(found.result.value).exit_code
+    return Result(result.result.value).exit_code

@@ -69,14 +69,14 @@ def create(
     from ...node.client.witnessing.vouching import create_checkpoint
 
     author = _author(data_dir, key, passphrase_file)
-    found, status = ask_node(
+    signed_height, status = ask_node(
         api,
         data_dir,
         lambda client: create_checkpoint(
             client, author, data_dir, height=height, wait=wait, timeout_seconds=timeout
         ),
     )
-    lines = receipt_lines(f"checkpoint of block {found}", status)
+    lines = receipt_lines(f"checkpoint of block {signed_height}", status)
     emit(receipt_json(status), as_json=as_json, lines=lines)
 
 
@@ -167,26 +167,26 @@ def show(*, api: str, data_dir: DataDir, as_json: bool) -> None:
     """Print the newest checkpoint, and whose votes are missing for the next one."""
     from ...node.client.base.access import ask_node
 
-    board = ask_node(api, data_dir, lambda client: client.checkpoints())
-    found, rows = board.in_force, board.lacking()
+    checkpoints = ask_node(api, data_dir, lambda client: client.checkpoints())
+    current, rows = checkpoints.in_force, checkpoints.lacking()
     content = {
-        "height": None if found is None else found.height,
-        "hash": None if found is None else found.hash.hex(),
+        "height": None if current is None else current.height,
+        "hash": None if current is None else current.hash.hex(),
         "lacking": [
             {"height": block.height, "hash": block.hash.hex(), "administrators": [key.hex() for key in keys]}
             for block, keys in rows
         ],
     }
-    lines = [] if found is None else facts((("height", found.height), ("hash", found.hash.hex())))
+    lines = [] if current is None else facts((("height", current.height), ("hash", current.hash.hex())))
     if rows:
-        table = [_row(board, block, keys) for block, keys in rows]
+        table = [_row(checkpoints, block, keys) for block, keys in rows]
         lines += ["", *columns(("BLOCK", "VOTES", "MISSING"), table)]
-    if found is not None or rows:
+    if current is not None or rows:
         emit(content, as_json=as_json, lines=lines)
-    if found is None:
+    if current is None:
         raise NotFoundError("no checkpoint has enough approvals yet")
 
 
-def _row(board: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:
-    votes = f"{len(board.approvals(block.height))} of {board.quorum}"
+def _row(checkpoints: Checkpoints, block: EndorsedBlock, missing: list[bytes]) -> tuple[str, str, str]:
+    votes = f"{len(checkpoints.approvals(block.height))} of {checkpoints.quorum}"
     return str(block.height), votes, " ".join(key.hex()[:KEY_DIGITS] for key in missing)

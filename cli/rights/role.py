@@ -97,15 +97,15 @@ def propose(
             "--grant viewer needs the viewer's public key",
             advice="pass --encryption-key HEX, which the viewer gets from `facechain view key`",
         )
-    about = public_key(data_dir, subject)
+    subject_key = public_key(data_dir, subject)
     if name is not None:
         if revoke:
             raise UsageError("--name can be used only with --grant, not with --revoke")
-        note = note_with_name(name, note, role=role_name, subject=about, api=api, data_dir=data_dir)
+        note = note_with_name(name, note, role=role_name, subject=subject_key, api=api, data_dir=data_dir)
     payload = _proposal(
         GRANT if grant else REVOKE,
         role_name,
-        about,
+        subject_key,
         suspect_since=suspect_since,
         encryption_key=None if encryption_key is None else read_hash("--encryption-key", encryption_key),
         note=note,
@@ -256,9 +256,9 @@ def prove(
     from ..printed.role_proof import judge
 
     trusted = trusted_network(network, data_dir)
-    keeper = None if trusted is None else Keeper(data_dir.audits, trusted)
+    store = None if trusted is None else Keeper(data_dir.audits, trusted)
     subject = public_key(data_dir, key)
-    file, headers = fetch_with_headers(role_name, subject, keeper, api=api, data_dir=data_dir)
+    file, headers = fetch_with_headers(role_name, subject, store, api=api, data_dir=data_dir)
     tip = file.proof.anchor.height
     if height is not None and height > tip + 1:
         raise UsageError(
@@ -315,14 +315,14 @@ def _proposal_rows(proposals: list[Proposal], quorum: int) -> list[tuple[str, st
     return [
         (
             item.id.hex(),
-            _wish(item) + (f" ({item.note})" if item.note else ""),
+            _proposed_change(item) + (f" ({item.note})" if item.note else ""),
             f"{len(item.approvals)} of {quorum}",
         )
         for item in proposals
     ]
 
 
-def _wish(item: Proposal) -> str:
+def _proposed_change(item: Proposal) -> str:
     if item.quorum is not None:
         return f"a quorum of {item.quorum}"
     return f"{item.action} {item.role} {item.subject.hex()}"

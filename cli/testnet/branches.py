@@ -93,27 +93,27 @@ async def _branches(tips: Sequence[Tip], urls: Mapping[str, str]) -> tuple[Branc
     """Add each tip to the first branch that contains its block, or start a new branch. `tips` are sorted by work."""
     from ...node.client.base.api import NodeApi
 
-    found: list[Branch] = []
+    branches: list[Branch] = []
     async with AsyncExitStack() as stack:
         clients: list[NodeApi] = []
         for tip in tips:
-            place = await _place_of(tip, clients)
-            if place is not None:
-                found[place] = found[place].joined_by(tip)
+            index = await _branch_index(tip, clients)
+            if index is not None:
+                branches[index] = branches[index].joined_by(tip)
                 continue
             client = NodeApi(urls[tip.nodes[0]], request_seconds=ASK_SECONDS)
             clients.append(await stack.enter_async_context(client))
             branch = tip.as_branch()
-            found.append(await _with_fork_point(branch, found[0], clients) if found else branch)
-    return tuple(found)
+            branches.append(await _with_fork_point(branch, branches[0], clients) if branches else branch)
+    return tuple(branches)
 
 
-async def _place_of(tip: Tip, clients: Sequence[NodeApi]) -> int | None:
+async def _branch_index(tip: Tip, clients: Sequence[NodeApi]) -> int | None:
     """Return the index of the first client whose node has `tip` in its chain, or None."""
-    for place, client in enumerate(clients):
+    for index, client in enumerate(clients):
         with suppress(CommandError):
             if await _hash_at(client, tip.height) == tip.hash:
-                return place
+                return index
     return None
 
 
@@ -145,21 +145,21 @@ class Agreement:
 
     async def reached(self, views: Sequence[NodeView]) -> bool:
         """Return whether all nodes answer and have the target block. If none has it any more, choose a new target."""
-        found = _tips(views)
-        if not found or any(view.status is None for view in views):
+        tips = _tips(views)
+        if not tips or any(view.status is None for view in views):
             return False
-        goal = self._goal = self._goal or found[0]
-        if len(found) == 1:
+        goal = self._goal = self._goal or tips[0]
+        if len(tips) == 1:
             return True
-        if any(tip.height < goal.height for tip in found):
+        if any(tip.height < goal.height for tip in tips):
             return False
-        holds = [await _holds(view.node.url or "", goal) for view in views]
+        holds = [await _has_block(view.node.url or "", goal) for view in views]
         if not any(holds):
             self._goal = None
         return all(holds)
 
 
-async def _holds(url: str, goal: Tip) -> bool:
+async def _has_block(url: str, goal: Tip) -> bool:
     from ...node.client.base.api import NodeApi
 
     async with NodeApi(url, request_seconds=ASK_SECONDS) as client:

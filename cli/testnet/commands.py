@@ -136,7 +136,7 @@ def up(
     steps = () if scenario is None else read_scenario(scenario, node_names(nodes))
     own = ProcessId.of(os.getpid())
     with terminating():
-        _clear(root, lambda owner: not owner.is_running())
+        _take_down_if_owned(root, lambda owner: not owner.is_running())
         try:
             network = TrialNetwork.found(
                 root,
@@ -152,7 +152,7 @@ def up(
             with otherwise(own_command("testnet", "down", "--dir", str(root))):
                 _run(network, steps, keep=keep, as_json=as_json)
         except BaseException:
-            _clear(root, lambda owner: owner == own)
+            _take_down_if_owned(root, lambda owner: owner == own)
             raise
 
 
@@ -163,36 +163,36 @@ def _run(network: TrialNetwork, steps: Sequence[Step], *, keep: bool, as_json: b
     network.start_all()
     network.wait_connected()
     if live:
-        _explain(network, keep=False)
+        _print_usage(network, keep=False)
     else:
         _show(network, as_json=as_json)
-    with _screen(network) if live else nullcontext((network.reload, say)) as (look, tell):
-        _play(network, steps, look, tell)
+    with _live_display(network) if live else nullcontext((network.reload, say)) as (refresh, report):
+        _play(network, steps, refresh, report)
         if keep:
-            _explain(network, keep=True)
+            _print_usage(network, keep=True)
             network.keep()
             return
         with suppress(KeyboardInterrupt, NotFoundError):  # NotFoundError: another command took it down
             if not live:
-                _explain(network, keep=False)
-            _watch(network, look, tell)
+                _print_usage(network, keep=False)
+            _watch(network, refresh, report)
     _take_down(network)
 
 
 def _play(
-    network: TrialNetwork, steps: Sequence[Step], look: Callable[[], None], tell: Callable[[str], None]
+    network: TrialNetwork, steps: Sequence[Step], refresh: Callable[[], None], report: Callable[[str], None]
 ) -> None:
     """Run each step of a scenario after its delay, refreshing the network's status while waiting."""
     for step in steps:
         due = time.monotonic() + step.after_seconds
         while (left := due - time.monotonic()) > 0:
-            look()
+            refresh()
             time.sleep(min(left, REDRAW_SECONDS))
-        tell(str(step))
-        _take(network, step)
+        report(str(step))
+        _run_step(network, step)
 
 
-def _take(network: TrialNetwork, step: Step) -> None:
+def _run_step(network: TrialNetwork, step: Step) -> None:
     """Run one step of a scenario. Raises CheckFailedError if a step that waits times out."""
     from .scenario import Deed
 
@@ -250,7 +250,7 @@ def heal(*, root: Path) -> None:
 @dir_option
 def kill(*, names: Sequence[str], root: Path) -> None:
     """Kill nodes with SIGKILL, as a crash would. `testnet restart` starts them again."""
-    network = _naming(root, names)
+    network = _open_with_nodes(root, names)
     for name in names:
         network.kill(name)
         say(f"{name} was killed")
@@ -261,13 +261,13 @@ def kill(*, names: Sequence[str], root: Path) -> None:
 @dir_option
 def restart(*, names: Sequence[str], root: Path) -> None:
     """Start nodes again at the same addresses. Running ones are shut down first."""
-    network = _naming(root, names)
+    network = _open_with_nodes(root, names)
     with uninterrupted():
         network.restart(names)
     say(f"started: {', '.join(names)}")
 
 
-def _naming(root: Path, names: Sequence[str]) -> TrialNetwork:
+def _open_with_nodes(root: Path, names: Sequence[str]) -> TrialNetwork:
     from .network import TrialNetwork
     from .scenario import check_names
 
@@ -322,7 +322,7 @@ def _nodes(network: TrialNetwork) -> str:
     return f"{count} node{'s' * (count > 1)}"
 
 
-def _clear(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
+def _take_down_if_owned(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
     """Take down the network in `root` if `is_ours` accepts its owner, the `testnet up` process that ran it."""
     from .network import TrialNetwork
 
@@ -337,18 +337,18 @@ def _clear(root: Path, is_ours: Callable[[ProcessId], bool]) -> None:
         _take_down(network)
 
 
-def _watch(network: TrialNetwork, look: Callable[[], None], tell: Callable[[str], None]) -> None:
+def _watch(network: TrialNetwork, refresh: Callable[[], None], report: Callable[[str], None]) -> None:
     """Refresh the network's status in an endless loop, and report nodes that stop or start again."""
     running = {node.name for node in network.nodes if network.runs(node.name)}
     while True:
-        look()
+        refresh()
         now = {node.name for node in network.nodes if network.runs(node.name)}
         for name in sorted(running - now):
-            tell(f"{name} ended: {network.last_words(name)}")
+            report(f"{name} ended: {network.last_words(name)}")
         for name in sorted(now - running):
-            tell(f"{name} is running again")
+            report(f"{name} is running again")
         if running and not now:
-            tell(
+            report(
                 "all nodes have stopped; start them with 'facechain testnet restart', or press Ctrl-C to quit"
             )
         running = now
@@ -380,7 +380,7 @@ def _show(network: TrialNetwork, *, as_json: bool) -> tuple[NodeView, ...]:
 
 
 @contextmanager
-def _screen(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], Callable[[str], None]]]:
+def _live_display(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], Callable[[str], None]]]:
     """Yield two functions: one redraws the live status table in place, and the other prints a line above it."""
     from rich.live import Live
     from rich.text import Text
@@ -393,15 +393,15 @@ def _screen(network: TrialNetwork) -> Iterator[tuple[Callable[[], None], Callabl
         def redraw() -> None:
             views = network.look()
             size = screen.console.size
-            picture = drawn(
+            tables = drawn(
                 network.record, views, branches_of(views), width=size.width, height=size.height - 1
             )
-            screen.update(picture, refresh=True)
+            screen.update(tables, refresh=True)
 
         yield redraw, lambda line: screen.console.print(Text(line))
 
 
-def _explain(network: TrialNetwork, *, keep: bool) -> None:
+def _print_usage(network: TrialNetwork, *, keep: bool) -> None:
     """Print instructions for using and stopping the test network."""
     record, folder = network.record, f" --dir {shlex.quote(str(network.record.root))}"
     if not any(node.mines for node in network.nodes):

@@ -60,10 +60,10 @@ def found_testnet(
 
     keys = {name: _new_key() for name in WALLET_KEYS}
     names = node_names(count)
-    sealing = dict.fromkeys(names[: miners if mines else 0], keys[PRODUCER])
-    for name in tuple(sealing)[1:]:
-        sealing[name] = _new_key()
-    genesis = _genesis(keys, sealing)
+    mining_keys = dict.fromkeys(names[: miners if mines else 0], keys[PRODUCER])
+    for name in tuple(mining_keys)[1:]:
+        mining_keys[name] = _new_key()
+    genesis = _genesis(keys, mining_keys)
     dials: dict[str, list[str]] = {name: [] for name in names}
     for lower, higher in sorted(links(topology, count, degree=degree, seed=seed)):
         dials[names[higher]].append(names[lower])
@@ -71,12 +71,12 @@ def found_testnet(
         root=root,
         network_id=genesis.network_id,
         nodes={
-            name: NodeRecord(name=name, mines=name in sealing, dials=tuple(dials[name])) for name in names
+            name: NodeRecord(name=name, mines=name in mining_keys, dials=tuple(dials[name])) for name in names
         },
         owner=owner,
     )
     _claim(record)
-    _write(record, GenesisDocument.of(genesis), keys, sealing)
+    _write(record, GenesisDocument.of(genesis), keys, mining_keys)
     _prepare_marking(record, keys[SUBMITTER])
     if topology.is_fixed:
         for name in names:
@@ -117,12 +117,12 @@ def _new_key() -> LedgerKey:
     return LedgerKey(Ed25519PrivateKey.generate())
 
 
-def _genesis(keys: Mapping[str, LedgerKey], sealing: Mapping[str, LedgerKey]) -> Genesis:
+def _genesis(keys: Mapping[str, LedgerKey], mining_keys: Mapping[str, LedgerKey]) -> Genesis:
     from ...consensus.kinds import Role
     from ...consensus.params import Genesis, Grant
     from ...node.settings.network_presets import DEFAULT_VERSION, PRESETS
 
-    producers = sorted({key.public for key in (keys[PRODUCER], *sealing.values())})
+    producers = sorted({key.public for key in (keys[PRODUCER], *mining_keys.values())})
     submitters = sorted(keys[name].public for name in (PRODUCER, SUBMITTER))
     return Genesis(
         name=NETWORK_NAME,
@@ -141,7 +141,7 @@ def _write(
     record: NetworkRecord,
     document: GenesisDocument,
     keys: Mapping[str, LedgerKey],
-    sealing: Mapping[str, LedgerKey],
+    mining_keys: Mapping[str, LedgerKey],
 ) -> None:
     """Write the keys, the genesis file, and an API token and an admin token that the wallet and all nodes share.
 
@@ -165,8 +165,8 @@ def _write(
         create_private_file(layout.api_token_file, f"{token}\n".encode())
         create_private_file(layout.admin_token_file, f"{admin_token}\n".encode())
         layout.tokens.symlink_to(Path("..", wallet.root.name, wallet.tokens.name))
-        if node.name in sealing:
-            Keystore(layout.keys).add(PRODUCER, sealing[node.name], None)
+        if node.name in mining_keys:
+            Keystore(layout.keys).add(PRODUCER, mining_keys[node.name], None)
 
 
 def _prepare_marking(record: NetworkRecord, key: LedgerKey) -> None:

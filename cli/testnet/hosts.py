@@ -252,5 +252,5 @@ def _interfaces() -> dict[str, str]:
 def _routes() -> list[ipaddress.IPv4Network]:
     """Return the destinations of this machine's IPv4 routes, except those wider than `ROUTE_BITS_MIN` bits."""
     listed = json.loads(run("ip", "-json", "-4", "route", "show", "table", "all") or "[]")
-    found = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
-    return [network for network in found if network.prefixlen >= ROUTE_BITS_MIN]
+    networks = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
+    return [network for network in networks if network.prefixlen >= ROUTE_BITS_MIN]

@@ -152,8 +152,8 @@ class TrialNetwork:
         """Wait until the node has written its listening addresses to node.json, and save them in the record."""
         child, run_file = self._children[name], self.record.data_dir(name).root / "node.json"
         while True:
-            found = _run_file(run_file)
-            if found.get("pid") == child.pid:
+            addresses = _run_file(run_file)
+            if addresses.get("pid") == child.pid:
                 break
             if child.poll() is not None:
                 raise RefusedError(
@@ -164,7 +164,7 @@ class TrialNetwork:
                     f"{name} did not open its ports within {START_SECONDS:g} s: {self.last_words(name)}"
                 )
             time.sleep(POLL_SECONDS)
-        self._change(name, peer=str(found["peer"]), api=str(found["api"]))
+        self._change(name, peer=str(addresses["peer"]), api=str(addresses["api"]))
 
     def last_words(self, name: str) -> str:
         """Return a node's final error message, or else the last lines of its output joined into one line."""
@@ -187,10 +187,10 @@ class TrialNetwork:
     def reload(self) -> None:
         """Read testnet.json again under the lock. Raises NotFoundError if the network was taken down or replaced."""
         with self._lock.held():
-            found = NetworkRecord.load(self.record.root)
-        if found.network_id != self.record.network_id:
+            record = NetworkRecord.load(self.record.root)
+        if record.network_id != self.record.network_id:
             raise NotFoundError(f"the test network was replaced by another one in {self.record.root}")
-        self.record = found
+        self.record = record
 
     def keep(self) -> None:
         """Let the network keep running after the process that created it has exited."""
@@ -225,12 +225,12 @@ class TrialNetwork:
     def look(self) -> tuple[NodeView, ...]:
         """Poll all nodes for their status concurrently. Raises NotFoundError if the network was taken down."""
         self.reload()
-        return asyncio.run(self._look())
+        return asyncio.run(self._poll())
 
-    async def _look(self) -> tuple[NodeView, ...]:
-        return tuple(await asyncio.gather(*(self._look_at(node) for node in self.nodes)))
+    async def _poll(self) -> tuple[NodeView, ...]:
+        return tuple(await asyncio.gather(*(self._poll_node(node) for node in self.nodes)))
 
-    async def _look_at(self, node: NodeRecord) -> NodeView:
+    async def _poll_node(self, node: NodeRecord) -> NodeView:
         from ...node.client.base.api import NodeApi
 
         is_running, status = self.runs(node.name), None
@@ -247,22 +247,22 @@ class TrialNetwork:
     async def _wait(self, until: Until, *, seconds: float, what: str) -> tuple[NodeView, ...]:
         began = time.monotonic()
         while True:
-            views = await self._look()
+            views = await self._poll()
             answer = until(views)
             if answer if isinstance(answer, bool) else await answer:
                 return views
             waited = time.monotonic() - began
             if waited > seconds:
-                states = ", ".join(f"{view.node.name} {_seen(view)}" for view in views)
+                states = ", ".join(f"{view.node.name} {_describe_node(view)}" for view in views)
                 raise CheckFailedError(f"test network: waited {seconds:g} s in vain for {what}: {states}")
             await asyncio.sleep(min(POLL_SECONDS_MAX, max(POLL_SECONDS, waited / 10)))
 
     def wait_connected(self) -> tuple[NodeView, ...]:
         """Wait until every node has a peer and all nodes agree on a recent block (see `Agreement`)."""
-        agreement, lonely = Agreement(), len(self.nodes) == 1
+        agreement, is_single_node = Agreement(), len(self.nodes) == 1
 
         async def are_connected(views: Sequence[NodeView]) -> bool:
-            return (lonely or all(view.peers for view in views)) and await agreement.reached(views)
+            return (is_single_node or all(view.peers for view in views)) and await agreement.reached(views)
 
         return self.wait(
             are_connected, seconds=CONNECT_SECONDS, what="nodes with peers that agree on a block"
@@ -380,7 +380,7 @@ def have_one_tip(views: Sequence[NodeView]) -> bool:
     return None not in (tips := {view.tip for view in views}) and len(tips) == 1
 
 
-def _seen(view: NodeView) -> str:
+def _describe_node(view: NodeView) -> str:
     if view.status is None:
         return "silent" if view.is_running else "ended"
     return f"at {view.status.height} {view.status.tip.hex()[:12]} with {view.peers} peers"

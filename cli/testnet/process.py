@@ -124,14 +124,16 @@ def uninterrupted() -> Iterator[None]:
     """
     pending: list[int] = []
     numbers = INTERRUPTS if threading.current_thread() is threading.main_thread() else ()
-    before = {number: signal.signal(number, lambda found, _: pending.append(found)) for number in numbers}
+    before = {
+        number: signal.signal(number, lambda received, _: pending.append(received)) for number in numbers
+    }
     try:
         yield
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        for found in pending[:1]:
-            signal.raise_signal(found)
+        for received in pending[:1]:
+            signal.raise_signal(received)
 
 
 @contextmanager

@@ -166,26 +166,26 @@ class NetworkRecord:
             with path.open("rb") as file:
                 content = json.loads(file.read(MAX_RECORD_BYTES))
         except (FileNotFoundError, NotADirectoryError):
-            raise _absent(root) from None
+            raise _no_network(root) from None
         except (ValueError, RecursionError):
-            raise _foreign(path, "it is not JSON") from None
+            raise _invalid_record(path, "it is not JSON") from None
         try:
             if content["format"] != FORMAT:
-                raise _foreign(path, f"its format is {content['format']!r:.80}")
+                raise _invalid_record(path, f"its format is {content['format']!r:.80}")
             nodes = [NodeRecord.of(entry) for entry in content["nodes"]]
             network_id = bytes.fromhex(content["network_id"])
             groups = tuple(_names(group) for group in content["groups"])
             lan = _number(content["lan"])
             owner, witness = (
                 None
-                if (found := content.get(name)) is None
-                else _process(found["pid"], found["started_ticks"])
+                if (entry := content.get(name)) is None
+                else _process(entry["pid"], entry["started_ticks"])
                 for name in ("owner", "witness")
             )
         except (KeyError, TypeError, ValueError):
-            raise _foreign(path, "fields are missing or invalid") from None
+            raise _invalid_record(path, "fields are missing or invalid") from None
         if any(not node.name.startswith(NODE_PREFIX) or "/" in node.name for node in nodes):
-            raise _foreign(path, "a node has an invalid name")
+            raise _invalid_record(path, "a node has an invalid name")
         return cls(
             root=root,
             network_id=network_id,
@@ -213,7 +213,7 @@ class FolderLock:
         try:
             descriptor = os.open(self._root, os.O_RDONLY | os.O_DIRECTORY)
         except (FileNotFoundError, NotADirectoryError):
-            raise _absent(self._root) from None
+            raise _no_network(self._root) from None
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX)
             self._depth += 1
@@ -228,35 +228,35 @@ def node_names(count: int) -> tuple[str, ...]:
     return tuple(f"{NODE_PREFIX}{number}" for number in range(1, count + 1))
 
 
-def _names(found: object) -> tuple[str, ...]:
-    if not isinstance(found, list) or not all(isinstance(name, str) for name in found):
+def _names(value: object) -> tuple[str, ...]:
+    if not isinstance(value, list) or not all(isinstance(name, str) for name in value):
         raise TypeError("node names must be a list of strings")
-    return tuple(found)
+    return tuple(value)
 
 
-def _number(found: object) -> int | None:
-    if found is not None and (type(found) is not int or found < 0):
-        raise TypeError(f"{found!r} is not a non-negative integer")
-    return found
+def _number(value: object) -> int | None:
+    if value is not None and (type(value) is not int or value < 0):
+        raise TypeError(f"{value!r} is not a non-negative integer")
+    return value
 
 
 def _process(pid: object, started_ticks: object) -> ProcessId | None:
-    found = _number(pid), _number(started_ticks)
-    if found[0] is None or found[1] is None:
-        if found != (None, None):
+    numbers = _number(pid), _number(started_ticks)
+    if numbers[0] is None or numbers[1] is None:
+        if numbers != (None, None):
             raise TypeError("a process needs both pid and started_ticks")
         return None
-    return ProcessId(pid=found[0], started_ticks=found[1])
+    return ProcessId(pid=numbers[0], started_ticks=numbers[1])
 
 
-def _absent(root: Path) -> NotFoundError:
+def _no_network(root: Path) -> NotFoundError:
     return NotFoundError(
         f"no test network in {root}",
         advice="start one with: facechain testnet up, or name its folder with --dir",
     )
 
 
-def _foreign(path: Path, problem: str) -> UsageError:
+def _invalid_record(path: Path, problem: str) -> UsageError:
     return UsageError(
         f"{path} is not a record of format {FORMAT}: {problem}",
         advice="stop its nodes by hand and remove the folder",

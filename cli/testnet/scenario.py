@@ -122,16 +122,16 @@ def _step(where: str, item: object, known: Sequence[str]) -> Step:
 
 
 def _seconds(where: str, item: Mapping[str, Any], name: str, default: float) -> float:
-    found = item.get(name, default)
-    if isinstance(found, bool) or not isinstance(found, int | float) or not 0 <= found <= MAX_SECONDS:
-        raise UsageError(f"{where}: {name} must be 0 to {MAX_SECONDS:g} seconds, not {found!r:.80}")
-    return float(found)
+    value = item.get(name, default)
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= MAX_SECONDS:
+        raise UsageError(f"{where}: {name} must be 0 to {MAX_SECONDS:g} seconds, not {value!r:.80}")
+    return float(value)
 
 
-def _groups(where: str, found: object, known: Sequence[str]) -> tuple[tuple[str, ...], ...]:
-    if not isinstance(found, list) or not found:
-        raise UsageError(f"{where}: groups must be lists of nodes, not {found!r:.80}")
-    return check_groups(f"{where}: groups", [_names(where, item, known) for item in found], known)
+def _groups(where: str, value: object, known: Sequence[str]) -> tuple[tuple[str, ...], ...]:
+    if not isinstance(value, list) or not value:
+        raise UsageError(f"{where}: groups must be lists of nodes, not {value!r:.80}")
+    return check_groups(f"{where}: groups", [_names(where, item, known) for item in value], known)
 
 
 def check_groups(
@@ -148,18 +148,18 @@ def check_groups(
             f"{where}: {', '.join(twice)} is named twice", advice="put each node in one group only"
         )
     rest = tuple(name for name in known if name not in named)
-    found = tuple(map(tuple, groups)) + ((rest,) if rest else ())
-    if len(found) < 2:
+    complete = tuple(map(tuple, groups)) + ((rest,) if rest else ())
+    if len(complete) < 2:
         raise UsageError(
             f"{where}: all nodes are in one group", advice="a partition needs at least two groups"
         )
-    return found
+    return complete
 
 
-def _names(where: str, found: object, known: Sequence[str]) -> tuple[str, ...]:
-    if not isinstance(found, list) or not found:
-        raise UsageError(f"{where}: nodes must be a list of names, not {found!r:.80}")
-    return check_names(where, found, known)
+def _names(where: str, value: object, known: Sequence[str]) -> tuple[str, ...]:
+    if not isinstance(value, list) or not value:
+        raise UsageError(f"{where}: nodes must be a list of names, not {value!r:.80}")
+    return check_names(where, value, known)
 
 
 def check_names(where: str, names: Sequence[object], known: Sequence[str]) -> tuple[str, ...]:

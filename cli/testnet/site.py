@@ -63,7 +63,7 @@ class Loopback:
 
     def places(self, name: str) -> tuple[str, None]:
         """Return a currently free loopback address for peers, and None to let the API choose its port."""
-        return _free_place(self._names.index(name) + 1), None
+        return _free_address(self._names.index(name) + 1), None
 
     def command(self, name: str, command: Sequence[str]) -> list[str]:
         """Return `command` unchanged, since all nodes run directly on this machine."""
@@ -78,17 +78,17 @@ class Loopback:
         tokens = {
             name: record.data_dir(name).admin_token_file.read_text(encoding="utf-8").strip() for name in names
         }
-        asyncio.run(_keep_out([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
+        asyncio.run(_set_all_bans([(record.nodes[name], beyond[name], tokens[name]) for name in names]))
 
     def remove(self) -> None:
         """Do nothing, since loopback needs no system resources."""
 
 
-async def _keep_out(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
-    await asyncio.gather(*(_keep_out_at(node, keys, token) for node, keys, token in beyond))
+async def _set_all_bans(beyond: Iterable[tuple[NodeRecord, set[str], str]]) -> None:
+    await asyncio.gather(*(_set_bans(node, keys, token) for node, keys, token in beyond))
 
 
-async def _keep_out_at(node: NodeRecord, keys: set[str], token: str) -> None:
+async def _set_bans(node: NodeRecord, keys: set[str], token: str) -> None:
     from ...node.api.base.limits import BAN_SECONDS_MAX
     from ...node.client.base.api import NodeApi
 
@@ -106,7 +106,7 @@ async def _keep_out_at(node: NodeRecord, keys: set[str], token: str) -> None:
                 await client.call("POST", "/v1/bans", content=content)
 
 
-def _free_place(number: int) -> str:
+def _free_address(number: int) -> str:
     """Return a currently free HOST:PORT for node `number` (from 1). On Linux, each node gets its own IP address."""
     host = f"127.0.{number >> 8}.{number & 0xFF}" if sys.platform == "linux" else LOOPBACK
     with socket.socket() as place:

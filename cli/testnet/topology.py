@@ -61,10 +61,10 @@ def _ring(nodes: int) -> Iterator[Link]:
 
 def _random(nodes: int, degree: int, source: random.Random) -> frozenset[Link]:
     order = source.sample(range(nodes), nodes)
-    found = {_link(order[place], source.choice(order[:place])) for place in range(1, nodes)}
-    others = sorted(set(combinations(range(nodes), 2)) - found)
-    wanted = min(max(degree * nodes // 2 - len(found), 0), len(others))
-    return frozenset(found.union(source.sample(others, wanted)))
+    chosen = {_link(order[place], source.choice(order[:place])) for place in range(1, nodes)}
+    others = sorted(set(combinations(range(nodes), 2)) - chosen)
+    wanted = min(max(degree * nodes // 2 - len(chosen), 0), len(others))
+    return frozenset(chosen.union(source.sample(others, wanted)))
 
 
 def _link(first: int, second: int) -> Link:
