@@ -349,6 +349,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.explorer.rendering": {"SHORT_CHARACTERS": "media.verdict.wording:SHORT_CHARACTERS"},
     "cli.client": {"NodeClient": "NodeApi"},
     "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},
+    "cli.common.producer_options": {"step_bars": "cli.common.progress:bars"},
     "cli.common.watermarking": {"TrustMarkReader": "media.marks.trustmark_reader:TrustMarkReader"},
     "cli.common.marking": {
         "FILE_BYTES_MAX": "media.marks.marker_files:FILE_BYTES_MAX",

@@ -4,6 +4,7 @@ Names from files and certificates are untrusted, so control characters are escap
 """
 
 import json
+import sys
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
@@ -43,7 +44,8 @@ def show_json(content: Any, *, indent: int | None = None) -> None:
 
 def say(line: str) -> None:
     """Print a message on stderr: wrapped on a terminal, and as one line for logs and scripts."""
-    click.echo(for_stderr(line), err=True)
+    # A progress bar replaces sys.stderr to keep messages above it. Without `file`, click would bypass that.
+    click.echo(for_stderr(line), file=sys.stderr, err=True)
 
 
 def note_at_end(line: str) -> None:

@@ -3,16 +3,15 @@
 Importing this module does not import torch.
 """
 
-import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from .options import gathered
 from .output import emit, facts, plain, say
+from .progress import progress_bar
 
 if TYPE_CHECKING:
     from ...gan.clusters.clustering import ClusteringOptions
@@ -111,40 +110,6 @@ def batch_seed(given: str | None) -> bytes:
     from ...gan.model.latents import parse_seed
 
     return secrets.token_bytes(32) if given is None else parse_seed(given)
-
-
-@contextmanager
-def progress_bar(
-    total: int | None, title: str, *, unit: str = "img", quiet: bool = False
-) -> Iterator[Callable[[int], None]]:
-    """A bar on stderr when that is a terminal and not `quiet`; yields a function that advances it."""
-    from tqdm import tqdm
-
-    with tqdm(total=total, desc=title, unit=unit, disable=quiet or None, file=sys.stderr) as bar:
-
-        def advance(amount: int) -> None:
-            bar.update(amount)
-
-        yield advance
-
-
-@contextmanager
-def step_bars() -> Iterator[Callable[[str, int, int], None]]:
-    """One bar after another on stderr; yields a function of step, done and total."""
-    from tqdm import tqdm
-
-    bars: dict[str, Any] = {}
-
-    def report(step: str, done: int, total: int) -> None:
-        if step not in bars:
-            bars[step] = tqdm(total=total, desc=step, disable=None, file=sys.stderr)
-        bars[step].update(done - bars[step].n)
-
-    try:
-        yield report
-    finally:
-        for bar in bars.values():
-            bar.close()
 
 
 def load_faces(path: Path, resolution: int | None, *, quiet: bool = False) -> "FaceSet":

@@ -9,7 +9,7 @@ from ...node.client.submitting.authoring import Author, known_network
 from .hexadecimal import hash_unless_file
 from .keyring import open_key
 from .output import emit, facts
-from .submitting import bars
+from .progress import bars
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey

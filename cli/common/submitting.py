@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
-
-import click
 
 from ..errors import CommandError, UsageError
 from .keyring import Passphrases, ledger_key_info, open_key
 from .options import gathered
 from .output import say, say_left_out
+from .progress import Progress
+from .progress import bars as bars  # noqa: PLC0414 - exported
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -25,8 +23,6 @@ if TYPE_CHECKING:
     from ...node.client.submitting.sequence import Submitter
     from ...node.client.submitting.submission import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
-
-Progress = Callable[[str, int, int], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -204,20 +200,3 @@ def _warn_about_uploads(objects: Mapping[str, Any]) -> None:
         say(
             f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
         )
-
-
-@contextmanager
-def bars() -> Iterator[Progress]:
-    """One progress line on stderr, on a terminal only; it goes when its step is done, so that nothing sticks to it."""
-    shown = sys.stderr.isatty()
-
-    def report(step: str, done: int, total: int) -> None:
-        if shown:
-            line = f"{step} {done} of {total}" if done < total else ""
-            click.echo(f"\r\x1b[K{line}", nl=False, err=True)
-
-    try:
-        yield report
-    finally:
-        if shown:
-            click.echo("\r\x1b[K", nl=False, err=True)

@@ -13,7 +13,7 @@ from ..common.marking import mark_signer_options, open_marker
 from ..common.model_options import model_options, weights_hash
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import emit, say, say_left_out
-from ..common.submitting import bars
+from ..common.progress import bars
 from ..common.trusted_network import trusted_network
 from ..common.watermarking import WatermarkCommand, watermark_options
 

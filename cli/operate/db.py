@@ -6,9 +6,6 @@ run while a node uses it, and name that node's process.
 
 from __future__ import annotations
 
-import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,11 +13,11 @@ import click
 
 from ..common.options import data_dir_option, examples, json_option
 from ..common.output import columns, emit, facts, say
+from ..common.progress import bars
 from ..errors import UsageError
 
 if TYPE_CHECKING:
     from ...node.maintenance.backups.backup import Backup
-    from ...node.maintenance.progress import Progress
     from ...node.maintenance.verification import Check, Verification
     from ...node.settings.data_dir import DataDir
 
@@ -50,7 +47,7 @@ def verify(*, level: int, data_dir: DataDir, as_json: bool) -> None:
     from ...node.store.errors import StoreCorrupt
 
     try:
-        with _progress() as progress:
+        with bars() as progress:
             report = verify_store(data_dir.store, Level(level), progress)
     except (StoreDamage, StoreCorrupt) as damage:
         if as_json:
@@ -156,7 +153,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     from ...node.maintenance.process_id import take_free_id
 
     take_free_id(data_dir.store)
-    with _progress() as progress:
+    with bars() as progress:
         done = back_up(data_dir, out, progress)
     content = {"out": str(done.out), "height": done.height, "tip": done.tip.hex(), "bytes": done.size_bytes}
     _emit_copy(content, done, others="left_out", as_json=as_json)
@@ -231,7 +228,7 @@ def rollback(
     from ..common.hexadecimal import read_hash
 
     ids = [read_hash("--drop", text) for text in drop]
-    with _progress() as progress:
+    with bars() as progress:
         done = roll_back(data_dir.store, to, refuse=refuse, force=force, drop=ids, progress=progress)
     content = {
         "height": done.height,
@@ -255,7 +252,7 @@ def reindex(*, data_dir: DataDir, as_json: bool) -> None:
     """
     from ...node.maintenance.reindex import reindex as rebuild
 
-    with _progress() as progress:
+    with bars() as progress:
         done = rebuild(data_dir.store, progress)
     content: dict[str, object] = {
         "height": done.height,
@@ -291,7 +288,7 @@ def prune(*, keep: int, compact: bool, data_dir: DataDir, as_json: bool) -> None
 
     if keep < NodeConfig().max_reorg:
         say(f"note: the node can then follow reorganisations of at most {keep} blocks")
-    with _progress() as progress:
+    with bars() as progress:
         done = drop(data_dir.store, keep, shrink=compact, progress=progress)
     content = {
         "height": done.height,
@@ -320,7 +317,7 @@ def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
     from ...node.maintenance.snapshot import export_snapshot
 
     take_free_id(data_dir.store)
-    with _progress() as progress:
+    with bars() as progress:
         done = export_snapshot(data_dir.store, out, progress)
     content = {
         "out": str(out),
@@ -358,7 +355,7 @@ def import_command(*, file: Path, expect: str, data_dir: DataDir, as_json: bool)
 
     data_dir.create()
     network = read_genesis(data_dir.genesis_file).network_id if data_dir.genesis_file.exists() else None
-    with _progress() as progress:
+    with bars() as progress:
         done = import_snapshot(
             data_dir.store, file, expected=_hash(expect), network=network, progress=progress
         )
@@ -379,26 +376,3 @@ def _hash(text: str) -> bytes:
     if value is None:
         raise UsageError(f"--expect must be a block hash of 64 hexadecimal digits, not {text[:80]!r}")
     return value
-
-
-@contextmanager
-def _progress() -> Iterator[Progress]:
-    """Show a bar for each part of a job on a terminal, and nothing elsewhere."""
-    if not sys.stderr.isatty():
-        from ...node.maintenance.progress import silent
-
-        yield silent
-        return
-    from rich.console import Console
-    from rich.progress import Progress as Bars
-    from rich.progress import TaskID
-
-    with Bars(console=Console(stderr=True), transient=True) as bars:
-        tasks: dict[str, TaskID] = {}
-
-        def show(part: str, done: int, total: int, /) -> None:
-            if part not in tasks:
-                tasks[part] = bars.add_task(part, total=total)
-            bars.update(tasks[part], completed=done, total=total)
-
-        yield show

@@ -12,8 +12,8 @@ from ..common.producer_options import (
     device_option,
     load_faces,
     resnet_weights_option,
-    step_bars,
 )
+from ..common.progress import bars
 
 if TYPE_CHECKING:
     from ...gan.metrics.evaluate import Evaluation
@@ -121,7 +121,7 @@ def evaluate(
     loaded, stages = open_generator(checkpoint)
     faces = load_faces(data, loaded.config.generator.resolution)
     options = evaluation.EvaluationOptions(count=count, seed=seed, rounds=rounds, holdout_share=holdout_share)
-    with step_bars() as report:
+    with bars() as report:
         result = evaluation.evaluate(
             loaded,
             faces,

@@ -8,7 +8,8 @@ import click
 
 from ..common.options import LongNameOption, examples, json_option
 from ..common.output import emit, say, show_json
-from ..common.producer_options import device_option, progress_bar, resnet_weights_option, show, tell_census
+from ..common.producer_options import device_option, resnet_weights_option, show, tell_census
+from ..common.progress import progress_bar
 from ..common.stopping import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
 from ..printed.expression import (

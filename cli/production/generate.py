@@ -10,11 +10,11 @@ from ..common.producer_options import (
     checkpoint_option,
     device_option,
     micro_batch_option,
-    progress_bar,
     seed_option,
     show,
     tell_unfinished,
 )
+from ..common.progress import progress_bar
 
 
 @click.command(

@@ -30,9 +30,9 @@ from ..common.producer_options import (
     load_faces,
     micro_batch_option,
     seed_option,
-    step_bars,
     tell_unfinished,
 )
+from ..common.progress import bars
 from ..common.submitting import Target, submit_batch_folder, target_options
 from ..common.watermarking import WatermarkCommand, watermark_options
 from ..errors import UsageError
@@ -269,7 +269,7 @@ def produce(
     marking = _marker(mark_signer, loaded, target.data_dir, key, watermarks) if is_marked else nullcontext()
     with marking as mark:
         release_filter = _release_filter(reference, loaded)
-        with step_bars() as report, _engine(work, cluster) as engine:
+        with bars() as report, _engine(work, cluster) as engine:
             batch = make_batch(
                 out,
                 loaded=loaded,

@@ -11,7 +11,8 @@ from click.core import ParameterSource
 
 from ..common.options import LongNameOption, examples, json_option
 from ..common.output import say
-from ..common.producer_options import device_option, load_faces, progress_bar, show
+from ..common.producer_options import device_option, load_faces, show
+from ..common.progress import progress_bar
 from ..common.stopping import exit_code_of, stop_on_signals
 from ..errors import ExitCode
 from .privacy_report import dp_options, made_private, with_privacy

@@ -51,7 +51,7 @@ def audit_many(
     """
     from ...node.client.auditing.many import audit_each
     from ...node.client.base.access import ask_node
-    from ..common.submitting import bars
+    from ..common.progress import bars
     from ..printed.audit_file import open_audit_file
     from ..printed.audit_rows import json_line, row_of, summary, summary_line, text_line
 

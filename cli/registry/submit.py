@@ -18,10 +18,9 @@ from ..common.options import (
     wait_options,
 )
 from ..common.output import emit, facts, plain, say
+from ..common.progress import Progress, bars
 from ..common.submitting import (
-    Progress,
     Target,
-    bars,
     deliver,
     read_folder,
     submit_batch_folder,

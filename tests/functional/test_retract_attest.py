@@ -68,6 +68,7 @@ def test_a_command_that_waits_for_a_block_says_so_on_a_terminal(
     batch: dict[str, Any], capsys: Capture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    monkeypatch.setenv("TERM", "xterm")
     assert run(retract("sam", batch["id"])) == 0
     shown = capsys.readouterr()
     assert "wait 0 of 1" in shown.err
