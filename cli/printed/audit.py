@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from ...media.matching.comparison import Comparison
 
 LOOK_BITS: Final = 256
+_TRAINING_DETAILS_MAX: Final = 3
+"""The text output lists a model's training settings only if there are at most this many."""
 NONE: Final = "none"
 NONE_SHOWN: Final = "none shown"
 """Printed instead of "none" when a node could have omitted withdrawals or attestations undetected."""
@@ -385,7 +387,7 @@ def _stage_summary(stage: Stage) -> str:
         for key, value in stage.details
         if key != VERSION_DETAIL
     ]
-    if stage.stage_type is StageType.TRAINING and details:
+    if stage.stage_type is StageType.TRAINING and len(details) > _TRAINING_DETAILS_MAX:
         details = ["--json shows its training settings"]
     if stage.stage_type is StageType.TRAINING and not stage.inputs and any(stage.artifact):
         details.insert(0, f"weights {stage.artifact.hex()}")

@@ -267,7 +267,7 @@ def _choose(faces: "LabelledFaces", usages: tuple[str, ...]) -> "LabelledFaces":
     if len(chosen) == 0:
         raise UsageError(
             f"no images have the usage {' or '.join(wanted)}" if wanted else "all images are for training",
-            advice=f"choose with --usage from {_counts(counts)}",
+            advice=f"choose with --usage from {_counts(counts)}" if wanted else "add --usage Training",
         )
     left_out = {name: count for name, count in counts.items() if name not in wanted}
     if left_out:
