@@ -154,8 +154,11 @@ def _print(report: AnonymizationReport, *, as_json: bool) -> None:
         "failed": [{"image": item.source, "error": item.error.diagnostics()} for item in report.failed],
         "contact_sheet": report.contact_sheet and str(report.contact_sheet),
     }
-    files = sorted(report.files, key=lambda file: not file.faces)
-    emit(content, as_json=as_json, lines=[f"{file.result}: {_outcome(file)}" for file in files])
+    new = [file for file in report.files if not file.is_from_earlier_run]
+    lines = [f"{file.result}: {_outcome(file)}" for file in sorted(new, key=lambda file: not file.faces)]
+    if earlier := len(report.files) - len(new):
+        lines.insert(0, f"{_counted(earlier, 'image')} already finished by an earlier run")
+    emit(content, as_json=as_json, lines=lines)
     for file in report.files:
         for note in file.notes:
             say(f"note: {file.result}: {note}")
@@ -174,6 +177,7 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
         "result": str(file.result),
         "faces": [{"box": list(face.box), "replaced": face.is_replaced} for face in file.faces],
         "marked": file.is_marked,
+        "from_earlier_run": file.is_from_earlier_run,
         "notes": list(file.notes),
     }
 

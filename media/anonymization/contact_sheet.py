@@ -7,7 +7,7 @@ disappears from it too.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Final
 from urllib.parse import quote
@@ -33,6 +33,8 @@ svg { position: absolute; inset: 0; width: 100%; height: 100%; }
 a:hover svg { display: none; }
 rect { fill: none; stroke: #0c6; stroke-width: 2; vector-effect: non-scaling-stroke; }
 rect.filled { stroke: #f80; stroke-dasharray: 6 3; }
+.no-face { order: -1; }
+.no-face figcaption::after { content: ": no face found"; font-weight: bold; }
 figcaption { font-size: 0.8rem; overflow-wrap: anywhere; }
 </style>
 <h1>Contact sheet</h1>
@@ -41,25 +43,41 @@ one a solid fill. Click an image to see it at full size. Most browsers cannot sh
 """
 
 
-def contact_sheet(images: Mapping[str, Entry]) -> bytes:
-    """Return the HTML page for a folder's results, keyed by relative path. Images without a detected face come first."""
-    parts = [_HEAD, f"<p>{LIMITS}</p>\n"]
-    for title, has_faces in (("No face found", False), ("Faces replaced", True)):
-        chosen = [
-            _figure(name, entry) for name, entry in sorted(images.items()) if entry.has_faces is has_faces
-        ]
-        if chosen:
-            parts += [f"<h2>{title} ({len(chosen):,})</h2>\n<section>\n", *chosen, "</section>\n"]
-    return "".join((*parts, "</html>\n")).encode(errors="replace")
+UNFINISHED_RUN: Final = b"<h2>Results of a run that has not finished</h2>\n<section>\n"
+"""The heading after which a run appends each new `figure`. Browsers close the open section themselves."""
 
 
-def _figure(name: str, entry: Entry) -> str:
-    address = f"./{quote(os.fsencode(name))}"
+def contact_sheet(images: Mapping[str, Entry], unrecorded: Sequence[str] = ()) -> bytes:
+    """Return the HTML page for a folder's results, keyed by relative path.
+
+    The images that most need checking come first: `unrecorded` ones, and then those without a detected face.
+    """
+    results = sorted(images.items())
+    sections = {
+        "Not in the record, so possibly not anonymised": [figure(name, None) for name in unrecorded],
+        "No face found": [figure(name, entry) for name, entry in results if not entry.has_faces],
+        "Faces replaced": [figure(name, entry) for name, entry in results if entry.has_faces],
+    }
+    parts = [f"{_HEAD}<p>{LIMITS}</p>\n".encode()]
+    for title, figures in sections.items():
+        if figures:
+            parts += [f"<h2>{title} ({len(figures):,})</h2>\n<section>\n".encode(), *figures, b"</section>\n"]
+    return b"".join(parts)
+
+
+def figure(name: str, entry: Entry | None) -> bytes:
+    """Return the HTML for one image, with a frame around each face that its entry lists."""
+    address, frames = f"./{quote(os.fsencode(name))}", ""
+    if entry is not None:
+        frames = (
+            f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
+            f"{''.join(_frames(entry))}</svg>"
+        )
+    tag = "figure" if entry is None or entry.has_faces else 'figure class="no-face"'
     return (
-        f'<figure><a href="{address}"><img src="{address}" alt="{escape(name)}" loading="lazy">'
-        f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
-        f"{''.join(_frames(entry))}</svg></a><figcaption>{escape(name)}</figcaption></figure>\n"
-    )
+        f'<{tag}><a href="{address}"><img src="{address}" alt="{escape(name)}" loading="lazy">'
+        f"{frames}</a><figcaption>{escape(name)}</figcaption></figure>\n"
+    ).encode(errors="replace")
 
 
 def _frames(entry: Entry) -> Iterator[str]:

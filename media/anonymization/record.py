@@ -1,6 +1,10 @@
-"""The record in a folder of results: how they were made, and which files they are.
+"""Reads and writes `anonymization.json`, the record of the results in a folder and of how each was made.
 
-`submit` reads it to register those files privately. It may be published with the folder, so it holds nothing of the originals.
+`submit` reads the record to register those files privately. It may be published with the folder, so it contains
+nothing of the originals, not even a hash.
+
+Version 1 has one method for the whole folder. Version 2 adds a method to each image, and puts each image on a line
+of its own, so that a run can append to the file.
 """
 
 from __future__ import annotations
@@ -14,11 +18,13 @@ from ...consensus.audit.content import REPLACED_FACES_DETAIL
 from ...consensus.base.hashing import HASH_BYTES
 from ..errors import FileRejected, MarkError
 from ..marks.model import Model
-from ..marks.replaced_faces import FORMAT
+from ..marks.replaced_faces import FORMAT, FORMAT_1
 from ..marks.replaced_faces import RECORD_FILE as RECORD_FILE  # noqa: PLC0414 - part of this folder's layout
 
 SHEET_FILE: Final = "contact-sheet.html"
-RECORD_BYTES_MAX: Final = 2**28
+RECORD_BYTES_MAX: Final = 2**29
+RECORD_END: Final = b"}}\n"
+"""The last line of a record. To append an image, overwrite it with the image's line and `RECORD_END`."""
 MODEL_NAME: Final = "facechain face replacement"
 
 Box = tuple[int, int, int, int]
@@ -26,45 +32,67 @@ Box = tuple[int, int, int, int]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Method:
-    """How the faces of a folder were replaced."""
+    """The model and options with which the faces in an image were replaced."""
 
     weights: bytes
-    """SHA-256 of the painting model."""
+    """The SHA-256 of the model that painted the faces."""
     detector: str
     is_steered: bool
+    stand_ins: str | None = None
+    """The SHA-256, in hex, of the set of synthetic portraits that supplied large faces; None if none was used."""
 
     @property
     def model(self) -> Model:
-        """The model as a manifest and a stage name it."""
+        """The painting model, as manifests and stages name it."""
         return Model(name=MODEL_NAME, weights=self.weights)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Entry:
-    """One result."""
+    """The record of one anonymised image. Boxes are (left, top, right, bottom) in pixels."""
 
     file_hash: bytes
+    """The SHA-256 of the result, never of the original."""
     width: int
     height: int
+    method: Method
     replaced: tuple[Box, ...]
+    """The boxes of the faces that were replaced with synthetic ones."""
     filled: tuple[Box, ...]
-    """Where it has new faces, and solid fills."""
+    """The boxes of the faces that were covered instead of replaced."""
+    fill_reasons: tuple[str, ...] = ()
+    """For each box in `filled`, why that face was not replaced. Empty if no reasons were recorded."""
 
     @property
     def has_faces(self) -> bool:
-        """False for an image in which no face was found. Its pixels may be the original's, so it is never registered."""
+        """Whether any face was found. If not, the pixels may be the original's, so the image is never registered."""
         return bool(self.replaced or self.filled)
+
+    def line(self, name: str, *, is_first: bool) -> bytes:
+        """Encode this entry as one line of the record's `images` object."""
+        content = {
+            "sha256": self.file_hash.hex(),
+            "width": self.width,
+            "height": self.height,
+            "method": _method_json(self.method),
+            "replaced": self.replaced,
+            "filled": self.filled,
+            "fill_reasons": self.fill_reasons,
+        }
+        return f"{'' if is_first else ','}{json.dumps(name)}: {json.dumps(content)}\n".encode()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Record:
-    """The results in a folder, by their paths in it."""
+    """The content of `anonymization.json`."""
 
     method: Method
+    """The method of the latest run. All images share its detector and steering, but may have other weights."""
     images: Mapping[str, Entry]
+    """The results, keyed by their paths relative to the folder."""
 
     def details(self, file_hashes: frozenset[bytes]) -> tuple[tuple[str, str], ...]:
-        """Return method and measurements as the details of the stage for a batch of these files."""
+        """Return the stage details for a batch of the results with these hashes: options and face counts."""
         entries = [entry for entry in self.images.values() if entry.file_hash in file_hashes]
         steering = "pose, light, skin tone, smile, sex, glasses, age" if self.method.is_steered else "none"
         details = {
@@ -75,55 +103,60 @@ class Record:
             "faces_replaced": sum(len(entry.replaced) for entry in entries),
             "faces_filled": sum(len(entry.filled) for entry in entries),
         }
+        if stand_ins := {entry.method.stand_ins for entry in entries if entry.method.stand_ins}:
+            details["stand_ins"] = ", ".join(sorted(stand_ins))
         return tuple(sorted((REPLACED_FACES_DETAIL, *((key, str(value)) for key, value in details.items()))))
 
     def encode(self) -> bytes:
-        """Return the content of `RECORD_FILE`."""
-        method = self.method
-        images = {
-            name: {
-                "sha256": entry.file_hash.hex(),
-                "width": entry.width,
-                "height": entry.height,
-                "replaced": entry.replaced,
-                "filled": entry.filled,
-            }
-            for name, entry in self.images.items()
-        }
-        content = {"weights": method.weights.hex(), "detector": method.detector, "steered": method.is_steered}
-        return json.dumps({"format": FORMAT, **content, "images": images}).encode() + b"\n"
+        """Return the content of `RECORD_FILE`, in version 2."""
+        # Release 4f1e3ac recognises a folder of results by the text FORMAT_1. Without it, it would publish them.
+        head = json.dumps({"format": FORMAT, "extends": FORMAT_1, **_method_json(self.method), "images": {}})
+        lines = (entry.line(name, is_first=not at) for at, (name, entry) in enumerate(self.images.items()))
+        return b"".join((head.removesuffix("}}").encode(), b"\n", *lines, RECORD_END))
 
     @classmethod
     def decode(cls, data: bytes, what: str, error: type[FileRejected] = FileRejected) -> Record:
-        """Read `RECORD_FILE`, which errors call `what`."""
+        """Parse a record of either version. If it is invalid, raise `error`, naming the file as `what`."""
         try:
-            content = json.loads(data)
-            if content["format"] != FORMAT:
-                raise ValueError(f"format {content['format']}")
-            method = Method(
-                weights=_digest(content["weights"]),
-                detector=Model(name=content["detector"]).name,  # a stage has the same limits on both texts
-                is_steered=content["steered"] is not False,
-            )
-            return cls(method=method, images={name: _entry(item) for name, item in content["images"].items()})
-        except (
-            AttributeError,
-            KeyError,
-            MarkError,
-            OverflowError,
-            RecursionError,
-            TypeError,
-            ValueError,
-        ) as problem:
+            content = _parse(data)
+            if content["format"] not in {FORMAT, FORMAT_1}:
+                raise ValueError(f"unknown format {content['format']}")
+            method = _method(content)
+            images = {name: _entry(item, method) for name, item in content["images"].items()}
+        except _INVALID as problem:
             raise error(
-                what,
-                expected=f"the record that facechain anonymize writes ({FORMAT})",
-                got=f"{type(problem).__name__}: {problem}",
+                f"{what} is damaged, or from a newer facechain ({type(problem).__name__}: {problem})",
                 advice="anonymise the photographs again, into a new folder",
             ) from problem
+        return cls(method=method, images=images)
 
 
-def _entry(item: Any) -> Entry:
+_INVALID: Final = (AttributeError, KeyError, MarkError, OverflowError, RecursionError, TypeError, ValueError)
+
+
+def _parse(data: bytes) -> Any:
+    """Parse a record's JSON, dropping a last line that a kill or a full disk left incomplete."""
+    try:
+        return json.loads(data)
+    except ValueError:
+        return json.loads(data.rstrip().rpartition(b"\n")[0] + RECORD_END)
+
+
+def _method_json(method: Method) -> dict[str, object]:
+    content = {"weights": method.weights.hex(), "detector": method.detector, "steered": method.is_steered}
+    return content | ({"stand_ins": method.stand_ins} if method.stand_ins else {})
+
+
+def _method(item: Any) -> Method:
+    return Method(
+        weights=_digest(item["weights"]),
+        detector=Model(name=item["detector"]).name,  # it goes into a stage, so check it like a model's name
+        is_steered=item["steered"] is not False,
+        stand_ins=_digest(item["stand_ins"]).hex() if item.get("stand_ins") else None,
+    )
+
+
+def _entry(item: Any, default: Method) -> Entry:
     replaced, filled = (
         tuple((int(left), int(top), int(right), int(bottom)) for left, top, right, bottom in item[kind])
         for kind in ("replaced", "filled")
@@ -132,8 +165,10 @@ def _entry(item: Any) -> Entry:
         file_hash=_digest(item["sha256"]),
         width=int(item["width"]),
         height=int(item["height"]),
+        method=_method(item["method"]) if "method" in item else default,
         replaced=replaced,
         filled=filled,
+        fill_reasons=tuple(map(str, item.get("fill_reasons", ()))),
     )
 
 

@@ -61,7 +61,7 @@ class LeftOut:
 
 @contextmanager
 def open_images(
-    paths: Iterable[Path],
+    paths: Iterable[Path | str] | Path | str,
     *,
     skip: Path | None = None,
     follow_links: bool = False,
@@ -71,7 +71,7 @@ def open_images(
     """Yield a list of all images in the given paths. They can be read until the `with` block ends.
 
     Args:
-        paths: folders and zip archives are searched; any other path is treated as an image.
+        paths: one path or several. Folders and zip archives are searched; any other path is taken for an image.
         skip: a folder that is not searched, such as the command's output folder.
         follow_links: follow symbolic links to files inside a folder.
         on_left_out: called for each folder or archive in which files were skipped.
@@ -79,7 +79,7 @@ def open_images(
     """
     with ExitStack() as stack:
         images: list[FoundImage] = []
-        for path in paths:
+        for path in map(Path, [paths] if isinstance(paths, Path | str) else paths):
             if not holds_many(path):
                 images.append(FoundImage(name=str(path), given=path, read=partial(_read_file, path, error)))
                 continue

@@ -6,26 +6,21 @@ in place.
 
 from __future__ import annotations
 
-import fcntl
-import os
 import secrets
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from ..errors import TargetExistsError
 from ..files.finder import FoundImage, LeftOut, open_images
-from ..files.formats import MAX_FILE_BYTES
+from ..files.result_folder import RESULT_GROWTH_MAX, ResultFolder
 from ..files.source import read_path
-from ..files.writing import write_atomically
+from ..files.writing import write_file
 from ..watermark_code import NUMBERING_BYTES_MAX, NUMBERING_FILE, Numbering, watermark_code
 from .marker import Marker
 from .replaced_faces import RECORD_FILE, record_above, refusal
 
-MARKED_GROWTH_MAX: Final = 2
-"""A marked copy may be this many times `MAX_FILE_BYTES`, since it gains a manifest and may be re-encoded."""
+MARKED_GROWTH_MAX: Final = RESULT_GROWTH_MAX
 MARKED: Final = "marked"
 FOUND: Final = "found"
 
@@ -59,7 +54,7 @@ class MarkReport:
 
 
 def mark_files(
-    paths: Iterable[Path | str],
+    paths: Iterable[Path | str] | Path | str,
     out: Path | str,
     marker: Marker,
     *,
@@ -73,7 +68,7 @@ def mark_files(
     refused.
 
     Args:
-        paths: images, folders and zip archives. Links to files in a folder are followed.
+        paths: one or several images, folders and zip archives. Links to files in a folder are followed.
         out: the folder for the copies, which keep their paths within a folder or archive.
         marker: signs the copies; see `open_marker`.
         watermark: also embed a watermark, of the kind that the marker was opened with.
@@ -89,9 +84,9 @@ def mark_files(
         if on_left_out is not None:
             on_left_out(left_out)
 
-    with open_images(map(Path, paths), skip=Path(out), follow_links=True, on_left_out=keep) as images:
-        output = _Output(Path(out), marker, watermark=watermark)
-        output.draw_numbers([image.output_name for image in images])
+    with open_images(paths, skip=Path(out), follow_links=True, on_left_out=keep) as images:
+        output = _MarkedFolder(out, marker, watermark=watermark)
+        output.reserve_numbers([image.output_name for image in images])
         for number, image in enumerate(images, 1):
             on_progress("mark", number, len(images))
             try:
@@ -113,86 +108,55 @@ def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
         raise refusal(f"{RECORD_FILE} in its folder shows that it is an anonymised photograph")
 
 
-class _Output:
+class _MarkedFolder(ResultFolder):
     """Writes the marked copies of one `mark_files` call into the output folder."""
 
-    def __init__(self, folder: Path, marker: Marker, *, watermark: bool) -> None:
-        self._folder = folder
+    def __init__(self, path: Path | str, marker: Marker, *, watermark: bool) -> None:
+        super().__init__(path)
         self._marker = marker
         self._has_watermarks = watermark
         self._numbers: dict[str, tuple[bytes, int]] = {}
         """The watermark seed and number reserved for each output name that is not yet written."""
-        self._sources: dict[Path, str] = {}
-        """The name of the input image behind each copy, for reporting name clashes."""
 
-    def draw_numbers(self, names: Sequence[str]) -> None:
+    def reserve_numbers(self, names: Sequence[str]) -> None:
         """Reserve new watermark numbers for names without a copy. An old number may belong to a delivered image."""
-        wanted = [name for name in names if self._has_watermarks and not os.path.lexists(self._folder / name)]
+        wanted = [name for name in names if self._has_watermarks and not self.has(name)]
         if not wanted:
             return
-        file = self._folder / NUMBERING_FILE
-        with self._locked():
+        file = self.path / NUMBERING_FILE
+        with self.locked():
             known = (
                 Numbering.decode(read_path(str(file), NUMBERING_BYTES_MAX))
                 if file.exists()
                 else Numbering(seed=secrets.token_bytes(32), numbers={})
             )
             numbering = known.renumbering(wanted)
-            write_atomically(file, lambda path: path.write_bytes(numbering.encode()))
+            write_file(file, numbering.encode())
         self._numbers |= {name: (numbering.seed, numbering.numbers[name]) for name in wanted}
 
     def write(self, image: FoundImage) -> MarkedFile:
         """Write the marked copy of an image, unless an earlier run already did."""
-        data, target = image.read(), self._folder / image.output_name
-        notes = None if os.path.lexists(target) else self._create(image.output_name, data)
-        if notes is None and not self._is_copy(target, data):
-            other = self._sources.get(target)
-            raise TargetExistsError(
-                f"{target} already exists and is not the marked copy of this image"
-                if other is None
-                else f"{target} is already the copy of {other}",
-                hint="choose another --out" if other is None else "rename one, or mark it with another --out",
-            )
-        self._sources.setdefault(target, image.name)
+        data, target = image.read(), self.path / image.output_name
+        notes = None if self.has(image.output_name) else self._mark(image, data)
+        if notes is None:
+            self.read_existing(image, lambda marked: self._is_copy(marked, data))
         return MarkedFile(
             source=image.name, copy=target, result=FOUND if notes is None else MARKED, notes=notes or ()
         )
 
-    def _create(self, name: str, data: bytes) -> tuple[str, ...] | None:
+    def _mark(self, image: FoundImage, data: bytes) -> tuple[str, ...] | None:
         """Mark an image, write it and return its notes. Return None if another process wrote that name meanwhile."""
+        name = image.output_name
         if name not in self._numbers:
-            self.draw_numbers([name])
+            self.reserve_numbers([name])
         if self._has_watermarks and name not in self._numbers:
             return None
         seed, number = self._numbers.pop(name, (None, 0))
         marked = self._marker.mark(data, None if seed is None else watermark_code(seed, number), seed=seed)
-        target = self._folder / name
-        with self._locked():
-            if os.path.lexists(target):
-                return None
-            try:
-                write_atomically(target, lambda path: path.write_bytes(marked.data))
-            except (FileExistsError, NotADirectoryError) as error:
-                raise TargetExistsError(
-                    f"{target} cannot be written, because a file has the name of its folder",
-                    hint="choose another --out",
-                ) from error
-        return marked.notes
+        with self.locked():
+            return marked.notes if self.create(image, marked.data) else None
 
-    def _is_copy(self, target: Path, data: bytes) -> bool:
-        """Return whether `target` is a marked copy of the image `data`, whatever its watermark number is."""
-        if not target.is_file():
-            return False
-        marked = read_path(str(target), MARKED_GROWTH_MAX * MAX_FILE_BYTES)
+    def _is_copy(self, marked: bytes, data: bytes) -> bool:
+        """Return whether `marked` is a marked copy of the image `data`, whatever its watermark number is."""
         code = self._marker.watermark_of(marked) if self._has_watermarks else None
         return (code is not None) == self._has_watermarks and self._marker.has_made(marked, data, code)
-
-    @contextmanager
-    def _locked(self) -> Iterator[None]:
-        self._folder.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(self._folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
-            yield
-        finally:
-            os.close(descriptor)

@@ -15,7 +15,9 @@ from typing import Final
 from ..errors import MarkError
 
 RECORD_FILE: Final = "anonymization.json"
-FORMAT: Final = "facechain-anonymization-1"
+_FORMAT_PREFIX: Final = "facechain-anonymization-"
+FORMAT_1: Final = f"{_FORMAT_PREFIX}1"
+FORMAT: Final = f"{_FORMAT_PREFIX}2"
 _START_BYTES: Final = 4_096
 
 
@@ -27,7 +29,7 @@ def record_above(path: Path) -> Path | None:
         with suppress(OSError):
             if file.is_file():
                 with file.open("rb") as opened:
-                    if FORMAT.encode() in opened.read(_START_BYTES):  # otherwise it is another program's file
+                    if _FORMAT_PREFIX.encode() in opened.read(_START_BYTES):  # not another program's file
                         return file
     return None
 

@@ -70,6 +70,17 @@ def test_a_refused_file_is_named_and_the_others_are_written(crops, tmp_path, cap
     assert not (tmp_path / "out" / "wide.png").exists()
 
 
+def test_a_second_run_counts_finished_images_and_adds_new_ones(crops, tmp_path, capsys: Capture) -> None:
+    arguments = ["anonymize", str(crops), "--out", str(tmp_path / "out"), "--aligned"]
+    output(capsys, *arguments)
+    (crops / "new.png").write_bytes(file_of(scene(64, 64)))
+    assert run(arguments) == 0
+    assert capsys.readouterr().out.splitlines() == [
+        "10 images already finished by an earlier run",
+        f"{tmp_path / 'out' / 'new.png'}: 1 face replaced",
+    ]
+
+
 def test_k_needs_aligned_crops_of_known_people(crops, tmp_path, capsys: Capture) -> None:
     arguments = ("anonymize", str(crops / "0000"), "--out", str(tmp_path / "out"), "--k", "2")
     assert "--k needs --aligned" in failure(capsys, *arguments)[1]

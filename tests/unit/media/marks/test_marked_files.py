@@ -3,6 +3,7 @@
 import io
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from PIL import Image
@@ -69,6 +70,15 @@ def test_a_tiff_of_several_pages_is_marked_and_then_watermarked(marker, tmp_path
     assert len(list(read_frames(watermarked.read_bytes()))) == 2
     assert read_store(watermarked.read_bytes(), open_context()).state != "invalid"
     assert number(watermarked) == 0
+
+
+@pytest.mark.parametrize("kind", [str, Path])
+def test_a_single_path_marks_only_that_file(marker, tmp_path, monkeypatch, kind):
+    put(tmp_path / "cat.png", picture())
+    put(tmp_path / "family" / "holiday.png", picture())
+    monkeypatch.chdir(tmp_path)
+    report = mark_files(kind("cat.png"), "out", marker)
+    assert ([file.copy for file in report.files], report.failed) == ([Path("out/cat.png")], ())
 
 
 def test_two_inputs_of_one_name_are_reported_together(marker, tmp_path):

@@ -1,0 +1,107 @@
+"""Keeps the record and the contact sheet of a folder of anonymised images complete, however a run ends.
+
+Each result is appended to both files before the result itself is written. So even after `kill -9`, no result is
+missing from them; at worst they list one that was never written. Both are rewritten in full only before a run's
+first result and at its end, which keeps the cost linear in the number of images.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from ..errors import TargetExistsError
+from ..files.file_names import is_litter
+from ..files.finder import FoundImage, is_image
+from ..files.result_folder import ResultFolder
+from ..files.source import FolderSource, read_path
+from ..files.writing import Durability, write_file
+from .contact_sheet import UNFINISHED_RUN, contact_sheet, figure
+from .record import RECORD_BYTES_MAX, RECORD_END, RECORD_FILE, SHEET_FILE, Entry, Method, Record
+
+
+def check_empty(folder: Path) -> None:
+    """Refuse an output folder that has files, because originals among the results would be published with them."""
+    if folder.exists() and not all(is_litter(item.name) for item in folder.iterdir()):
+        raise TargetExistsError(
+            f"{folder} contains other files, which must not be mixed with the results",
+            hint="choose a new or empty folder for --out",
+        )
+
+
+class RecordedFolder(ResultFolder):
+    """An output folder that lists each anonymised image in its record and on its contact sheet."""
+
+    def __init__(self, path: Path | str, method: Method) -> None:
+        super().__init__(path)
+        self.method = method
+        self.entries: dict[str, Entry] = {}
+        self._is_appending = False
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Lock the folder and load its earlier results. At the end, rewrite the record and sort the sheet."""
+        with self.locked(wait=False):
+            self._load()
+            try:
+                yield
+            finally:
+                self._forget_missing()
+                if self.entries or self._unrecorded():
+                    self._rewrite()
+                else:
+                    for name in (SHEET_FILE, RECORD_FILE):
+                        (self.path / name).unlink(missing_ok=True)
+
+    def has(self, name: str) -> bool:
+        """Return whether a name is taken, or reserved for the record or the contact sheet."""
+        return name.partition("/")[0] in {RECORD_FILE, SHEET_FILE} or super().has(name)
+
+    def add(self, image: FoundImage, data: bytes, entry: Entry) -> None:
+        """List a result in the record and on the sheet, and then write it. Its name must be free."""
+        name = image.output_name
+        if not self._is_appending:
+            self._rewrite(UNFINISHED_RUN)
+            self._is_appending = True
+        with (self.path / RECORD_FILE).open("r+b") as record:
+            record.seek(-len(RECORD_END), os.SEEK_END)
+            record.write(entry.line(name, is_first=not self.entries) + RECORD_END)
+        self.entries[name] = entry
+        with (self.path / SHEET_FILE).open("ab") as sheet:
+            sheet.write(figure(name, entry))
+        if not self.create(image, data, Durability.NONE):
+            del self.entries[name]
+            self._is_appending = False  # rewrite the record without it
+            raise TargetExistsError(
+                f"another program has just created {self.path / name}", hint="choose another --out"
+            )
+
+    def _load(self) -> None:
+        file = self.path / RECORD_FILE
+        if not file.exists():
+            check_empty(self.path)
+            return
+        record = Record.decode(read_path(str(file), RECORD_BYTES_MAX), str(file))
+        earlier = record.method
+        if (earlier.detector, earlier.is_steered) != (self.method.detector, self.method.is_steered):
+            raise TargetExistsError(
+                f"{self.path} contains results that were made with other options "
+                f"(detector: {earlier.detector}; steering: {'on' if earlier.is_steered else 'off'})",
+                hint="use the same options, or choose another --out",
+            )
+        self.entries = dict(record.images)
+        self._forget_missing()
+
+    def _forget_missing(self) -> None:
+        self.entries = {name: entry for name, entry in self.entries.items() if self.has(name)}
+
+    def _unrecorded(self) -> list[str]:
+        """Return the images in the folder that the record lacks, such as those left by a killed run of 4f1e3ac."""
+        source = FolderSource(self.path, follow_links=True)
+        return [name for name in source.names if name not in self.entries and is_image(source, name)]
+
+    def _rewrite(self, sheet_end: bytes = b"") -> None:
+        write_file(self.path / RECORD_FILE, Record(method=self.method, images=self.entries).encode())
+        write_file(self.path / SHEET_FILE, contact_sheet(self.entries, self._unrecorded()) + sheet_end)

@@ -1,0 +1,55 @@
+"""Decides whether an existing result was made from a given photograph, so that a run can be resumed.
+
+The folder of results may be published, so it stores no hash of the originals. The two images are compared instead:
+outside the recorded faces they must have the same pixels, apart from compression noise. Two photographs that differ
+only inside those faces cannot be told apart.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+from PIL import Image
+
+from ...consensus.base.hashing import sha256
+from ..files.formats import GIF
+from ..pixels.limits import ImageRejected
+from .bare_image import read_bare
+from .record import Entry
+
+FACE_MARGIN: Final = 0.15
+"""A new face fades into its surroundings, so each box is enlarged by this fraction of its longer side."""
+LOSSY_BLOCK: Final = 8
+"""Lossy images are compared by the mean brightness of blocks of this many pixels a side."""
+LOSSY_TOLERANCE: Final = 10
+LOSSLESS_TOLERANCE: Final = 1
+"""Brightness levels by which a lossless result may differ, through rounding when it is saved as grey."""
+EDITED_SHARE_MAX: Final = 0.25
+"""This fraction of a result may differ if a person has edited the file, for example to cover a missed face."""
+
+
+def is_result_of(result: bytes, entry: Entry, photograph: bytes) -> bool:
+    """Return whether the file `result`, which `entry` describes, is the anonymised version of `photograph`."""
+    original = read_bare(photograph)
+    try:
+        written = read_bare(result)
+    except ImageRejected:
+        return False
+    if original.rgb.shape != written.rgb.shape or original.format is not written.format:
+        return False
+    is_lossy = original.is_lossy or original.format is GIF
+    block, tolerance = (LOSSY_BLOCK, LOSSY_TOLERANCE) if is_lossy else (1, LOSSLESS_TOLERANCE)
+    first, second = (
+        np.asarray(Image.fromarray(image.rgb).convert("L").reduce(block), np.int16)
+        for image in (original, written)
+    )
+    is_compared = np.ones(first.shape, np.bool_)
+    for left, top, right, bottom in (*entry.replaced, *entry.filled):
+        margin = round(FACE_MARGIN * max(right - left, bottom - top)) + block
+        rows = slice(max(top - margin, 0) // block, (bottom + margin) // block + 1)
+        is_compared[rows, max(left - margin, 0) // block : (right + margin) // block + 1] = False
+    differs = (np.abs(first - second) > tolerance)[is_compared]
+    return bool(
+        differs.sum() <= (0 if sha256(result) == entry.file_hash else EDITED_SHARE_MAX * differs.size)
+    )

@@ -1,0 +1,88 @@
+"""Writes one output file per input image into a folder, for `facechain mark` and `facechain anonymize`.
+
+A file is never replaced. If an image's output name is taken, the caller checks whether that file came from the
+same image. If it did, the image counts as finished, so a command can be repeated or resumed. Otherwise it fails.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from ..errors import TargetExistsError
+from .finder import FoundImage
+from .formats import MAX_FILE_BYTES
+from .source import read_path
+from .writing import Durability, write_file
+
+RESULT_GROWTH_MAX: Final = 2
+"""A result may be this many times `MAX_FILE_BYTES`, since it is re-encoded or gains a manifest."""
+
+
+class ResultFolder:
+    """An output folder during one run of a command."""
+
+    def __init__(self, path: Path | str) -> None:
+        self.path = Path(path)
+        self._sources: dict[str, str] = {}
+        """The input image behind each output name that this run wrote or found."""
+
+    @contextmanager
+    def locked(self, *, wait: bool = True) -> Iterator[None]:
+        """Create the folder and lock it against other processes. Without `wait`, a busy folder is an error."""
+        self.path.mkdir(parents=True, exist_ok=True)
+        descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+            except BlockingIOError:
+                raise TargetExistsError(
+                    f"another process is writing to {self.path}", hint="wait for it, or choose another --out"
+                ) from None
+            yield
+        finally:
+            os.close(descriptor)
+
+    def has(self, name: str) -> bool:
+        """Return whether a name is taken, even by a broken link."""
+        return os.path.lexists(self.path / name)
+
+    def create(self, image: FoundImage, data: bytes, durability: Durability = Durability.CONTENT) -> bool:
+        """Write an image's result atomically, or return False if its name is taken. The caller holds the lock."""
+        target = self.path / image.output_name
+        if self.has(image.output_name):
+            return False
+        try:
+            target.parent.mkdir(parents=True, exist_ok=True)
+        except (FileExistsError, NotADirectoryError) as error:
+            raise TargetExistsError(
+                f"{target} cannot be written, because a file has the name of its folder",
+                hint="choose another --out",
+            ) from error
+        write_file(target, data, durability=durability)
+        self._sources[image.output_name] = image.name
+        return True
+
+    def is_taken_by_another(self, image: FoundImage) -> bool:
+        """Return whether this run has already used an image's output name for a different input."""
+        return self._sources.get(image.output_name, image.name) != image.name
+
+    def read_existing(self, image: FoundImage, is_result: Callable[[bytes], bool]) -> bytes:
+        """Return the file that has an image's output name. Raise TargetExistsError unless `is_result` accepts it."""
+        name, target = image.output_name, self.path / image.output_name
+        if target.is_file() and is_result(data := read_path(str(target), RESULT_GROWTH_MAX * MAX_FILE_BYTES)):
+            self._sources.setdefault(name, image.name)
+            return data
+        if name in self._sources:
+            raise TargetExistsError(
+                f"{target} is already the copy of {self._sources[name]}",
+                hint="rename one of the two images, or choose another --out",
+            )
+        raise TargetExistsError(
+            f"{target} already exists, and is not the result of this image with these options",
+            hint="delete it, rename the image, or choose another --out",
+        )
