@@ -185,6 +185,34 @@ def test_a_result_that_the_record_does_not_list_is_not_published(
         assert "changed afterwards" in failure(capsys, *submit(batch, "--dry-run"))[1]
 
 
+def test_a_version_1_folder_is_continued_with_another_model_and_names_both(photos, tmp_path) -> None:
+    out, old = tmp_path / "out", "ab" * 32
+    anonymize_files(photos / "party.png", out, DETECTOR)
+    record = json.loads((out / "anonymization.json").read_text())
+    entry = {
+        key: record["images"]["party.png"][key] for key in ("sha256", "width", "height", "replaced", "filled")
+    }
+    version_1 = {
+        "format": "facechain-anonymization-1",
+        "weights": old,
+        "detector": DETECTOR.name,
+        "steered": True,
+    }
+    (out / "anonymization.json").write_text(json.dumps(version_1 | {"images": {"party.png": entry}}))
+    (photos / "wedding.png").write_bytes(PHOTO)
+    assert anonymize_files(photos, out, DETECTOR).failed == ()
+
+    (stage,) = read_images([out / "party.png", out / "wedding.png"]).stages
+    details = dict(stage.details)
+    assert stage.artifact == bytes(32)
+    assert (details["content"], details["images"]) == (PHRASE, "2")
+    assert details["model_1"] == f"weights {old}; images: 1"
+    assert details["model_2"] == f"weights {record['weights']}; images: 1"
+    for name, weights in (("party.png", old), ("wedding.png", record["weights"])):
+        (stage,) = read_images([out / name]).stages
+        assert (stage.artifact.hex(), "model_1" in dict(stage.details)) == (weights, False)
+
+
 def test_results_that_a_program_lists_stay_private(photos, tmp_path) -> None:
     anonymize_files(photos, tmp_path / "out", DETECTOR)
     result = tmp_path / "out" / "party.png"

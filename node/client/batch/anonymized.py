@@ -6,17 +6,23 @@ publicly. They are recognised by the record file in their folder, or else by the
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import replace
 from pathlib import Path
+from typing import Final
 
 from ....consensus.audit.content import REPLACED_FACES_DETAIL
 from ....media.anonymization.record import MODEL_NAME, RECORD_BYTES_MAX, RECORD_FILE, SHEET_FILE, Record
 from ....media.files.source import Source, read_path
+from ....media.marks.model import Model
 from ....media.marks.replaced_faces import record_above
 from .listed import ListedImages
 from .plain import PlainImages
 from .source import BatchRejected
 from .stages import StageDraft, model_stage
+
+METHODS_MAX: Final = 15
+"""Most models, or sets of stand-ins, in one batch. One stage detail has room for this many digests."""
 
 
 def select_results(path: Path, source: Source, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
@@ -30,7 +36,7 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     record = _record_of(path, source, found)
     if record is None:
         return _by_manifests(path, found)
-    results = frozenset(entry.file_hash for entry in record.images.values() if entry.has_faces)
+    results = {entry.file_hash: entry.method for entry in record.images.values() if entry.has_faces}
     images = tuple(image for image in found.images if image.file_hash in results)
     if not images:
         raise BatchRejected(
@@ -40,7 +46,8 @@ def select_results(path: Path, source: Source, found: PlainImages) -> tuple[Plai
     others = {*found.left_out, *(image.name for image in found.images if image.file_hash not in results)}
     left_out = sorted(name for name in others if name.rpartition("/")[2] not in {RECORD_FILE, SHEET_FILE})
     details = record.details(frozenset(image.file_hash for image in images))
-    stage = replace(model_stage(record.method.model), details=details)
+    methods = [results[image.file_hash] for image in images]
+    stage = _stage(path, Counter((method.weights, method.stand_ins) for method in methods), details)
     return replace(found, images=images, left_out=tuple(left_out)), stage
 
 
@@ -74,13 +81,33 @@ def _record_above(path: Path, source: Source) -> Record | None:
 
 
 def _by_manifests(path: Path, found: PlainImages) -> tuple[PlainImages, StageDraft] | None:
-    models = {image.model for image in found.images}
-    model = next((model for model in models if model and model.name == MODEL_NAME), None)
-    if model is None:
+    models = [image.model for image in found.images if image.model and image.model.name == MODEL_NAME]
+    if not models:
         return None
-    if len(models) > 1:
+    if len(models) < len(found.images):
         raise BatchRejected(
             f"{path} has photographs with replaced faces among other images",
             advice="submit those by themselves",
         )
-    return found, replace(model_stage(model), details=(REPLACED_FACES_DETAIL,))
+    return found, _stage(path, Counter((model.weights, None) for model in models), (REPLACED_FACES_DETAIL,))
+
+
+def _stage(
+    path: Path, counts: Counter[tuple[bytes | None, str | None]], details: tuple[tuple[str, str], ...]
+) -> StageDraft:
+    """Build the batch's model stage from the number of images for each pair of (weights, stand-ins).
+
+    A stage has one artifact. If several models painted the images, it names none there, and lists each in its details.
+    """
+    if len(counts) > METHODS_MAX:
+        raise BatchRejected(
+            f"{path} has results of more than {METHODS_MAX} models or sets of stand-ins",
+            advice="submit its subfolders or files in smaller groups",
+        )
+    if len(counts) > 1:
+        for number, ((weights, stand_ins), count) in enumerate(counts.items(), 1):
+            text = f"weights {weights.hex() if weights else 'unknown'}; images: {count}"
+            details += ((f"model_{number}", f"{text}; stand-ins {stand_ins}" if stand_ins else text),)
+    first, *others = {weights for weights, _ in counts}
+    model = Model(name=MODEL_NAME, weights=None if others else first)
+    return replace(model_stage(model), details=tuple(sorted(details)))
