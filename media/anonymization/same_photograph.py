@@ -15,7 +15,9 @@ from PIL import Image
 from ...consensus.base.hashing import sha256
 from ..files.formats import GIF
 from ..pixels.limits import ImageRejected
-from .bare_image import read_bare
+from ..pixels.samples import flatten
+from .alignment import Array
+from .bare_image import BareImage, read_bare
 from .record import Entry
 
 FACE_MARGIN: Final = 0.15
@@ -40,10 +42,7 @@ def is_result_of(result: bytes, entry: Entry, photograph: bytes) -> bool:
         return False
     is_lossy = original.is_lossy or original.format is GIF
     block, tolerance = (LOSSY_BLOCK, LOSSY_TOLERANCE) if is_lossy else (1, LOSSLESS_TOLERANCE)
-    first, second = (
-        np.asarray(Image.fromarray(image.rgb).convert("L").reduce(block), np.int16)
-        for image in (original, written)
-    )
+    first, second = _brightness(original, block), _brightness(written, block)
     is_compared = np.ones(first.shape, np.bool_)
     for left, top, right, bottom in (*entry.replaced, *entry.filled):
         margin = round(FACE_MARGIN * max(right - left, bottom - top)) + block
@@ -53,3 +52,9 @@ def is_result_of(result: bytes, entry: Entry, photograph: bytes) -> bool:
     return bool(
         differs.sum() <= (0 if sha256(result) == entry.file_hash else EDITED_SHARE_MAX * differs.size)
     )
+
+
+def _brightness(image: BareImage, block: int) -> Array:
+    """Return the mean brightness of each block on a white page, since encoders may change invisible colours."""
+    rgb = image.rgb if image.alpha is None else flatten(np.dstack((image.rgb, image.alpha)))
+    return np.asarray(Image.fromarray(rgb).convert("L").reduce(block), np.int16)
