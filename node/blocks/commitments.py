@@ -23,7 +23,7 @@ ANY_INDEX: Final = (0, 2**32 - 1)
 
 
 @dataclass(frozen=True, slots=True)
-class _Batch:
+class _SeededBatch:
     """The index entry of a batch that has a seed commitment."""
 
     place: Place
@@ -38,7 +38,7 @@ class Commitments:
     """A thread-safe, in-memory index from watermark codes to batches on the active chain."""
 
     def __init__(self) -> None:
-        self._batches: list[_Batch] = []
+        self._batches: list[_SeededBatch] = []
         """The indexed batches, oldest first."""
         self._tip = b""
         self._lock = Lock()
@@ -67,15 +67,15 @@ class Commitments:
         self._tip = tip
 
 
-def _batches_at(chain: ChainReader, height: int) -> Iterator[_Batch]:
+def _batches_at(chain: ChainReader, height: int) -> Iterator[_SeededBatch]:
     block_hash = chain.block_hash(height) or b""
     for place, batch, records in chain.batches_at(height):
         if batch.seed_commitment != ABSENT:
-            indices = ANY_INDEX if records is None else _span(records)
-            yield _Batch(place, block_hash, batch.seed_commitment[:COMMITMENT_BYTES], indices)
+            indices = ANY_INDEX if records is None else _index_range(records)
+            yield _SeededBatch(place, block_hash, batch.seed_commitment[:COMMITMENT_BYTES], indices)
 
 
-def _span(records: Records) -> tuple[int, int]:
+def _index_range(records: Records) -> tuple[int, int]:
     import numpy as np  # noqa: PLC0415 - loaded at the first look-up
 
     rows = np.frombuffer(records.packed, np.uint8).reshape(-1, RECORD_BYTES)

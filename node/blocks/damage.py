@@ -16,7 +16,7 @@ class StoreDamaged(StoreError):
     def __init__(self, block_hash: bytes, what: str, got: str = "nothing") -> None:
         """`what` names the damaged part of the block, and `got` describes what was read instead."""
         super().__init__(
-            f"{what} of block {block_hash.hex()}: expected it in the store as it was written, got {got}; "
+            f"cannot read the {what} of block {block_hash.hex()} from the store (found {got}); "
             "restore a backup, or remove the data directory's store and sync again"
         )
 
@@ -29,6 +29,5 @@ class RowDamaged(StoreError):
     def __init__(self, what: str, got: str = "nothing") -> None:
         """`what` names the damaged row, and `got` describes what was read instead."""
         super().__init__(
-            f"{what}: expected it in the store as it was written, got {got}; "
-            "restore a backup, or run 'facechain db verify'"
+            f"{what} is missing or damaged (found {got}); restore a backup, or run 'facechain db verify'"
         )

@@ -75,7 +75,7 @@ class ErasureIndex:
         """Create an empty index, which stays in memory only until `keep_in` is called."""
         self._lock = Lock()
         self._path: Path | None = None
-        self._found: list[SignedErasure] = []
+        self._requests: list[SignedErasure] = []
         self._by_batch: dict[bytes, dict[int | None, SignedErasure]] = {}
         self._searched: dict[bytes, None] = {}
         """Hashes of blocks that have been searched together with all their ancestors, newest last."""
@@ -98,7 +98,7 @@ class ErasureIndex:
                 else:  # torn by a power cut: later rows might mark blocks as searched whose requests were lost
                     os.truncate(path, number * _ROW.size)
                     break
-            self._saved = len(self._found)
+            self._saved = len(self._requests)
 
     def of_batch(self, chain: Blocks, batch: bytes) -> dict[int | None, SignedErasure]:
         """Return a batch's erasure requests by record index. The key None means the whole batch."""
@@ -110,7 +110,7 @@ class ErasureIndex:
         """Return the requests in the order in which they were found, without the first `known`."""
         with self._lock:
             self._catch_up(chain)
-            return self._found[known:]
+            return self._requests[known:]
 
     def _catch_up(self, chain: Blocks) -> None:
         if chain.tip_hash() in self._searched:
@@ -119,13 +119,13 @@ class ErasureIndex:
         top = below = 0 if tip is None else tip.height
         while below > 0 and chain.block_hash(below) not in self._searched:
             below -= 1
-        known = len(self._found)
+        known = len(self._requests)
         for height in range(below + 1, top + 1):
             for item in _erasures_at(chain, height):
                 self._add(item)
             self._note_searched(chain.block_hash(height) or b"")
         self._unsaved_blocks += top - below
-        if len(self._found) > known or self._unsaved_blocks >= SAVED_EVERY_BLOCKS:
+        if len(self._requests) > known or self._unsaved_blocks >= SAVED_EVERY_BLOCKS:
             self._save(chain.tip_hash())
 
     def _add(self, item: SignedErasure) -> None:
@@ -133,7 +133,7 @@ class ErasureIndex:
         of_batch = self._by_batch.setdefault(item.erasure.batch, {})
         if item.erasure.record not in of_batch:
             of_batch[item.erasure.record] = item
-            self._found.append(item)
+            self._requests.append(item)
 
     def _note_searched(self, block_hash: bytes) -> None:
         self._searched[block_hash] = None
@@ -143,7 +143,7 @@ class ErasureIndex:
     def _save(self, tip: bytes) -> None:
         if self._path is None:
             return
-        rows = [item.encode() for item in self._found[self._saved :]]
+        rows = [item.encode() for item in self._requests[self._saved :]]
         try:
             with open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:  # noqa: PTH123
                 file.seek(-(file.seek(0, os.SEEK_END) % _ROW.size), os.SEEK_END)
@@ -155,7 +155,7 @@ class ErasureIndex:
                 "%s cannot be written; the next start searches the blocks again: %s", self._path, error
             )
         else:
-            self._saved, self._unsaved_blocks = len(self._found), 0
+            self._saved, self._unsaved_blocks = len(self._requests), 0
 
 
 def _erasures_at(chain: Blocks, height: int) -> Iterator[SignedErasure]:

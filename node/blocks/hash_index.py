@@ -52,7 +52,7 @@ class HashIndex:
                 self._update(chain)
             finally:
                 self._updating.release()
-        segments = self._on(chain)
+        segments = self._segments_on(chain)
         found, scanned, _ = find_near(chain.looks(_next_height(segments)), wanted, limit=limit)
         found += (near for segment in segments for near in segment.nearest(wanted, limit))
         nearest: dict[RecordPlace, Near] = {}
@@ -60,7 +60,7 @@ class HashIndex:
             nearest.setdefault(near.place, near)
         return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
 
-    def _on(self, chain: ChainReader) -> tuple[Segment, ...]:
+    def _segments_on(self, chain: ChainReader) -> tuple[Segment, ...]:
         """Return the segments, trimmed to the blocks that are on `chain`."""
         kept = []
         for segment in self._segments:
@@ -72,7 +72,7 @@ class HashIndex:
         return tuple(kept)
 
     def _update(self, chain: ChainReader) -> None:
-        self._segments = self._on(chain)
+        self._segments = self._segments_on(chain)
         first_height = _next_height(self._segments)
         last_height, count = _new_blocks(chain, first_height, INDEXED_HASHES_MAX - self.indexed)
         if count < SEGMENT_HASHES_MIN:

@@ -83,8 +83,8 @@ class Ahead:
         earliest = earliest_time(base.context, base.params, producer=producer, version=version)
         chosen = self._take_statements()
         # The first block of version 2 commits to all earlier records, including those of unwritten blocks.
-        begins = version != schedule.version_at(height - 1)
-        if begins or earliest is None or earliest > now_ms or not chosen:
+        is_upgrade = version != schedule.version_at(height - 1)
+        if is_upgrade or earliest is None or earliest > now_ms or not chosen:
             return None
         try:
             template = build_template(

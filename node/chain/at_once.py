@@ -33,4 +33,4 @@ def at_once(change: Coroutine[Any, Any, T]) -> T:
         result: T = ended.value
         return result
     change.close()
-    raise RuntimeError("expected a change that waits for nothing")
+    raise RuntimeError("the coroutine suspended, so it needs an event loop")

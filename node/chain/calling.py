@@ -40,10 +40,10 @@ class Calling:
             return None
         key = (node, tip, lowest_fork)
         if self._last[0] != key:
-            self._last = key, self._judge(node, lowest_fork)
+            self._last = key, self._evaluate(node, lowest_fork)
         return self._last[1]
 
-    def _judge(self, node: HeaderNode, lowest_fork: int) -> Call:
+    def _evaluate(self, node: HeaderNode, lowest_fork: int) -> Call:
         is_refused = False
         try:
             self._tree.check_reorg(node, checkpoint_height=lowest_fork, max_reorg=self._max_reorg)

@@ -24,7 +24,7 @@ class ClockWatch:
 
     def __init__(self, params: Params) -> None:
         self._limit_ms = params.future_limit_ms
-        self._said_ms: int | None = None
+        self._warned_ms: int | None = None
         self._latest_ms = 0
         self._seen_ms = 0
         self._was_ahead_ms = 0
@@ -40,9 +40,9 @@ class ClockWatch:
         """Record a header that is dated too far in the future. The caller has checked its work and signature."""
         self._latest_ms = max(self._latest_ms, header.time_ms)
         self._seen_ms, self._was_ahead_ms = now_ms, header.time_ms - now_ms
-        if self._said_ms is not None and 0 <= now_ms - self._said_ms < SAY_EVERY_MS:
+        if self._warned_ms is not None and 0 <= now_ms - self._warned_ms < SAY_EVERY_MS:
             return
-        self._said_ms = now_ms
+        self._warned_ms = now_ms
         _log.warning(
             "block %d from a peer has to wait: its time may be at most %d s ahead of this machine's clock, "
             "but is %d s ahead; check this machine's clock",

@@ -51,7 +51,7 @@ def load_headers(
 def _load_active(reader: Reader, tree: BlockTree, past: Past | None, keep: int) -> list[Mark]:
     root = tree.tip
     if reader.get(Table.ACTIVE, height_key(0)) != root.hash:
-        raise StoreUnsound(_place(0), expected=f"block 0 {root.hash.hex()}", got="another or none")
+        raise StoreUnsound(_place(0), expected=f"block 0 {root.hash.hex()}", got="another block or none")
     _checked_header(reader.get(Table.HEADERS, root.hash), root.hash, (HEADER_FLAG_BODY,))
     rows = reader.count(Table.ACTIVE)
     start = 0
@@ -100,7 +100,7 @@ def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int])
     if row is None or len(row) != ROW_BYTES or row[-1] not in flags or sha256(header) != block_hash:
         got = "nothing" if row is None else f"hash {sha256(header).hex()} and flags {row[-1:].hex()}"
         raise StoreUnsound(
-            f"header of block {block_hash.hex()}", expected="the header of this hash, and its seal", got=got
+            f"header of block {block_hash.hex()}", expected="a signed header with this hash", got=got
         )
     return header
 

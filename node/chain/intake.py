@@ -49,7 +49,7 @@ class Intake:
                 try:
                     known = pool.add(statement, tip).known
                 except (RuleViolation, MempoolRefusal) as error:
-                    self._keep(statement, error, tip)
+                    self._keep_orphan(statement, error, tip)
                     results.append((statement, error))
                     continue
                 if not known:
@@ -57,16 +57,16 @@ class Intake:
                 waiting.extend(reversed(self.orphans.take_after(statement)))
         return results
 
-    def _keep(self, statement: Statement, error: RuleViolation | MempoolRefusal, tip: Tip) -> None:
+    def _keep_orphan(self, statement: Statement, error: RuleViolation | MempoolRefusal, tip: Tip) -> None:
         """Keep a rejected statement as an orphan if a missing statement could make it valid."""
         if isinstance(error, SequenceGap):
             near = error.got - error.expected <= self._mempool.pool.limits.author_statements
-            if near and self._may_be_said(statement, tip):
+            if near and self._is_authentic(statement, tip):
                 self.orphans.keep(statement)
         elif error.code in FIXABLE:
             self.orphans.keep(statement, references(Checked(statement, statement.decode_payload())))
 
-    def _may_be_said(self, statement: Statement, tip: Tip) -> bool:
+    def _is_authentic(self, statement: Statement, tip: Tip) -> bool:
         """Return whether the statement is well formed and signed by a key with a role. Other rules come later."""
         if not tip.state.roles_at(statement.author, tip.height + 1):
             return False

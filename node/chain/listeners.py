@@ -45,7 +45,7 @@ class Slot(Generic[P]):
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:
         """Return the assigned listener, or a no-op if there is none."""
         found: Listeners[P] = getattr(owner, self._listeners)
-        return found.slot or _nobody
+        return found.slot or _ignore
 
     def __set__(self, owner: Any, listener: Callable[P, None]) -> None:
         """Replace the assigned listener."""
@@ -60,5 +60,5 @@ def guarded(tell: Callable[[], None], what: str) -> None:
         _log.exception("%s failed", what)
 
 
-def _nobody(*_event: Any, **_more: Any) -> None:
+def _ignore(*_event: Any, **_more: Any) -> None:
     pass

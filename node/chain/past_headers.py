@@ -121,11 +121,11 @@ class OldHeaders:
 
     def __init__(self) -> None:
         self.keep = HEADERS_KEPT
-        self._looked_at = 0
+        self._evicted_at = 0
 
     def are_due(self, tree: BlockTree) -> bool:
         """Return whether enough headers have accumulated to evict the old ones."""
-        return tree.tip.height >= max(tree.active.first + self.keep, self._looked_at) + self.keep
+        return tree.tip.height >= max(tree.active.first + self.keep, self._evicted_at) + self.keep
 
     def marks(self, tree: BlockTree) -> list[Mark]:
         """Return the chainwork rows to store before :meth:`forget`. Pending side blocks must be stored by then too."""
@@ -135,5 +135,5 @@ class OldHeaders:
         """Evict old headers if that is due, and return the hashes of those that were on side branches."""
         if not self.are_due(tree):
             return ()
-        self._looked_at = tree.tip.height
+        self._evicted_at = tree.tip.height
         return tree.forget_past(self.keep)

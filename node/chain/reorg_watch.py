@@ -74,7 +74,7 @@ class ReorgWatch:
         self._chain = chain
         self._deep_blocks = deep_blocks
         self._now_ms = now_ms
-        self._tell = tell
+        self._on_alarm = tell
         self._forks: set[bytes] = set()
         """Hash of the first block of each refused fork that has already been reported."""
         self.counts = ReorgCounts()
@@ -95,7 +95,7 @@ class ReorgWatch:
             deep=old.deep + is_deep,
         )
         if is_deep:
-            self._raise(
+            self._raise_alarm(
                 DEEP,
                 depth=depth,
                 fork_height=update.disconnected[0].header.height - 1,
@@ -112,7 +112,7 @@ class ReorgWatch:
             tip = self._chain.tree.tip
             self.counts = replace(self.counts, refused_forks=self.counts.refused_forks + 1)
             fork_height = first.height - 1
-            self._raise(
+            self._raise_alarm(
                 REFUSED,
                 depth=tip.height - fork_height,
                 fork_height=fork_height,
@@ -125,7 +125,7 @@ class ReorgWatch:
         *_, first = takewhile(lambda item: not tree.is_active(item), node.ancestors())
         return first
 
-    def _raise(self, reason: str, *, depth: int, fork_height: int, left: bytes, right: bytes) -> None:
+    def _raise_alarm(self, reason: str, *, depth: int, fork_height: int, left: bytes, right: bytes) -> None:
         self.alarm = ReorgAlarm(
             reason=reason, at_ms=self._now_ms(), depth=depth, fork_height=fork_height, left=left, right=right
         )
@@ -147,4 +147,4 @@ class ReorgWatch:
                 left.hex(),
                 right.hex(),
             )
-        self._tell(self.alarm)
+        self._on_alarm(self.alarm)

@@ -73,8 +73,7 @@ class StorePaused(StoreError):
 
     def __init__(self, trouble: StoreError) -> None:
         super().__init__(
-            f"nothing new is taken until the store works again: {trouble.diagnostics()}; it is tried again by "
-            "itself"
+            f"the node accepts nothing new until the store works again, and keeps retrying: {trouble.diagnostics()}"
         )
 
 
@@ -94,13 +93,13 @@ class ChainRunner:
         """The error that currently prevents writes to the store, or None if the store works."""
         self.trouble_since_ms = 0
         """When the current store failure began, in Unix milliseconds."""
-        self.trouble_changed: Listeners[[]] = Listeners("telling whether the store works")
+        self.trouble_changed: Listeners[[]] = Listeners("reporting the store's status")
         """Notified when the store fails and when it recovers."""
         self.moved: Listeners[[ChainUpdate, Sequence[Drop]]] = Listeners("following a new tip")
         """Notified after each change of the tip, once it is durable and the mempool is updated."""
         self.relayed: Listeners[[Sequence[Relayed]]] = Listeners("relaying statements")
         """Notified of the outcomes of orphan statements that were retried."""
-        self.blocks_taken: Listeners[[]] = Listeners("looking at new blocks")
+        self.blocks_taken: Listeners[[]] = Listeners("handling new blocks")
         """Notified after blocks were added, whether or not the tip changed."""
         self._works = asyncio.Event()
         self._works.set()
@@ -108,9 +107,9 @@ class ChainRunner:
         self._turns = Turns()
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="chain-writer")
         self._changes: set[asyncio.Task[Any]] = set()
-        self._unfollowed = Moves(chain.stored)
+        self._unapplied = Moves(chain.stored)
         """Tip changes that have not been applied to the mempool yet."""
-        self._untold = Moves(chain.stored)
+        self._unreported = Moves(chain.stored)
         """Tip changes that have not been reported to subscribers yet."""
 
     @classmethod
@@ -122,7 +121,7 @@ class ChainRunner:
             chain.store, chain.params, chain.network_id, partial(open_tip, chain), limits
         )
         runner = cls(chain, mempool, clock_ms)
-        runner._note_passed_over()
+        runner._report_tolerated_error()
         runner._count_votes(filter(None, map(mempool.pool.get, mempool.pool.leaves())))
         return runner
 
@@ -145,7 +144,7 @@ class ChainRunner:
 
     async def call(self, work: Callable[[], T]) -> T:
         """Run ``work`` in the writer thread while nothing else changes chain or mempool."""
-        return await self._whole(self._locked(work))
+        return await self._shielded(self._locked(work))
 
     async def _locked(self, work: Callable[[], T]) -> T:
         async with self._turns.of_blocks():
@@ -154,17 +153,17 @@ class ChainRunner:
     async def _on_mempool(self, turn: AbstractAsyncContextManager[None], work: Callable[[], T]) -> T:
         """Take the lock `turn`, update the mempool to the tip, and run `work` in the writer thread."""
         async with turn:
-            await self._follow()
+            await self._update_mempool()
             return await self._run(work)
 
-    async def _whole(self, change: Coroutine[Any, Any, T]) -> T:
+    async def _shielded(self, change: Coroutine[Any, Any, T]) -> T:
         """Run a change to completion even if the caller is cancelled, so that it is never left half done."""
-        task = asyncio.create_task(self._watched(change), name="chain change")
+        task = asyncio.create_task(self._noting_failure(change), name="chain change")
         self._changes.add(task)
         task.add_done_callback(self._changes.discard)
         return await asyncio.shield(task)
 
-    async def _watched(self, change: Coroutine[Any, Any, T]) -> T:
+    async def _noting_failure(self, change: Coroutine[Any, Any, T]) -> T:
         try:
             return await change
         except StoreError as error:
@@ -196,7 +195,7 @@ class ChainRunner:
 
     async def retry(self) -> None:
         """Resume the change that a store failure interrupted. Raises StoreError if the store fails again."""
-        await self._whole(self._retry())
+        await self._shielded(self._retry())
 
     async def _retry(self) -> None:
         async with self._turns.of_blocks():
@@ -237,15 +236,15 @@ class ChainRunner:
         Raises:
             StoreError: the store failed. Subscribers are still notified of the blocks connected before that.
         """
-        return await self._whole(self._add_blocks(blocks, on_checked))
+        return await self._shielded(self._add_blocks(blocks, on_checked))
 
     async def _add_blocks(
         self, blocks: Sequence[Block], on_checked: OnChecked
     ) -> tuple[ChainUpdate, list[Refused]]:
         async with self._turns.of_blocks():
             refused, fresh = self._take_headers(blocks)
-            wrong = await self._run(lambda: [self._check_body(block) for block in fresh]) if fresh else []
-            for block, error in zip(fresh, wrong, strict=True):
+            errors = await self._run(lambda: [self._check_body(block) for block in fresh]) if fresh else []
+            for block, error in zip(fresh, errors, strict=True):
                 if error is None:
                     self._take_body(block, on_checked)
                 else:
@@ -287,32 +286,32 @@ class ChainRunner:
             checked = self.mempool.pool.checked
             return await self.chain.advance_with(self._run, verified=checked, on_settled=self._note_moved)
         finally:
-            self._note_passed_over()
-            await self._follow()
+            self._report_tolerated_error()
+            await self._update_mempool()
             self.blocks_taken.tell()
 
-    def _note_passed_over(self) -> None:
+    def _report_tolerated_error(self) -> None:
         """Report a store error that the chain state tolerated, so that a full disk is noticed at the first write."""
         error, self.chain.passed_over = self.chain.passed_over, None
         if error is not None:
             self.note_trouble(error)
 
     def _note_moved(self, done: Executed) -> None:
-        for sums in (self._unfollowed, self._untold):
+        for sums in (self._unapplied, self._unreported):
             sums.add(done.disconnected, done.connected)
 
-    async def _follow(self) -> None:
+    async def _update_mempool(self) -> None:
         """Apply pending tip changes to the mempool. Subscribers are notified once, even if that fails."""
-        if not self._unfollowed:
+        if not self._unapplied:
             return
-        update, drops = self._unfollowed.update(), tuple[Drop, ...]()
+        update, drops = self._unapplied.update(), tuple[Drop, ...]()
         try:
             drops = await self._run(
                 partial(self.mempool.on_update, connected=update.connected, disconnected=update.disconnected)
             )
-            self._unfollowed = Moves(self.chain.stored)
+            self._unapplied = Moves(self.chain.stored)
         finally:
-            news, self._untold = self._untold, Moves(self.chain.stored)
+            news, self._unreported = self._unreported, Moves(self.chain.stored)
             if news:
                 self.moved.tell(news.update(), drops)
         await self._try_orphans(item for block in update.connected for item in block.body.statements)
@@ -325,11 +324,11 @@ class ChainRunner:
         Raises:
             StoreError: the store failed, and nothing was acknowledged.
         """
-        return await self._whole(self._submit(statements))
+        return await self._shielded(self._submit(statements))
 
     async def _submit(self, statements: Sequence[Statement]) -> tuple[Submission, ...]:
         async with self._turns.of_statements():
-            await self._follow()
+            await self._update_mempool()
             answers = await self._run(lambda: self.mempool.submit(statements))
             self._count_votes(answer.statement for answer in answers if answer.queued)
             await self._try_orphans(answer.statement for answer in answers if answer.queued)
@@ -341,11 +340,11 @@ class ChainRunner:
         Statements that were already in the mempool are omitted. One whose dependency is missing is kept as an
         orphan, and appears again in the result of the call that brings the dependency.
         """
-        return await self._whole(self._relay(statements))
+        return await self._shielded(self._relay(statements))
 
     async def _relay(self, statements: Sequence[Statement]) -> list[Relayed]:
         async with self._turns.of_statements():
-            await self._follow()
+            await self._update_mempool()
             results = await self._run(lambda: self.intake.relay(statements))
             await self._keep_votes(statement for statement, error in results if error is None)
         return results
@@ -373,7 +372,7 @@ class ChainRunner:
         """
         if not votes_among(statements):
             return []
-        return await self._whole(self._take_votes(statements))
+        return await self._shielded(self._take_votes(statements))
 
     async def _take_votes(self, statements: Sequence[Statement]) -> list[Statement]:
         async with self._turns.of_blocks():
@@ -411,17 +410,17 @@ class ChainRunner:
                 self.mempool.select(), producer=producer, now_ms=now_ms, verified=self.mempool.pool.checked
             )
 
-        return await self._whole(self._on_mempool(self._turns.of_blocks(), build))
+        return await self._shielded(self._on_mempool(self._turns.of_blocks(), build))
 
     async def next_template(self, before: Template, sealed: SealedHeader, now_ms: int) -> Template | None:
         """Build a template on a block that was just mined but not yet added. Return None if it must be added first."""
-        return await self._whole(
+        return await self._shielded(
             self._next_template(partial(self._ahead.template, before, sealed, now_ms=now_ms))
         )
 
     async def _next_template(self, build: Callable[[], Template | None]) -> Template | None:
         async with self._turns.of_blocks():
-            await self._follow()
+            await self._update_mempool()
             return build() if self.chain.params.max_statements <= AT_ONCE_MAX else await self._run(build)
 
 

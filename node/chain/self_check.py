@@ -20,7 +20,7 @@ from ...consensus.params import Genesis
 from ...consensus.state import StateView, state_root, sub_roots
 from ..blocks.index import BODY_DECODE_BYTES_MAX, TIP_KEY, ChainReader
 from ..blocks.pruned_body import PrunedBody
-from ..store.errors import StoreError
+from ..store.errors import INTACT, StoreError, describe_damage
 from ..store.port import Reader
 from ..store.schema import Table
 
@@ -40,8 +40,8 @@ class StoreUnsound(StoreError):
 
     def __init__(self, place: str, *, expected: object, got: object) -> None:
         super().__init__(
-            f"{place}: expected {expected}, got {got}; 'facechain db verify' shows how far the damage goes; then "
-            "'facechain db reindex', a backup, or 'facechain db snapshot import' into a new --data-dir"
+            f"{describe_damage(place, expected, got)}; run 'facechain db verify' to see the extent, then "
+            "'facechain db reindex', restore a backup, or 'facechain db snapshot import' into a new --data-dir"
         )
 
 
@@ -63,7 +63,7 @@ def sound(place: str) -> Iterator[None]:
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:
-        raise StoreUnsound(place, expected="what was written", got=error) from error
+        raise StoreUnsound(place, expected=INTACT, got=error) from error
 
 
 def read_mark(reader: Reader, key: bytes, *, highest: int) -> int:
@@ -121,8 +121,8 @@ def _check_state(reader: Reader, active: Sequence[HeaderNode], marks: Marks) -> 
     if height > tip.height or active[height].hash != block_hash or marks.checkpoint < height:
         raise StoreUnsound(
             "checkpoint in force",
-            expected=f"block {block_hash.hex()} at height {height} of the chain, and remembered as such",
-            got=f"a chain of height {tip.height}, height {marks.checkpoint} remembered",
+            expected=f"block {block_hash.hex()} at height {height}",
+            got=f"a chain of height {tip.height} with a checkpoint at {marks.checkpoint}",
         )
 
 
@@ -143,7 +143,7 @@ def _check_block(chain: ChainReader, node: HeaderNode, marks: Marks) -> int:
     dropped = 0 < node.height < marks.pruned_below
     data = chain.reader.get(Table.PRUNED if dropped else Table.BODIES, node.hash)
     if data is None or sealed is None:
-        raise StoreUnsound(f"body of {place}", expected="it", got="nothing")
+        raise StoreUnsound(f"body of {place}", expected="a body", got="nothing")
     with sound(f"body of {place}"):
         body = PrunedBody.decode(data) if dropped else Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
     if body.root() != sealed.header.body_root:
@@ -153,7 +153,7 @@ def _check_block(chain: ChainReader, node: HeaderNode, marks: Marks) -> int:
     if node.height > marks.base or marks.base == 0:
         undo = chain.reader.get(Table.UNDO, node.hash)
         if undo is None:
-            raise StoreUnsound(f"undo data of {place}", expected="it", got="nothing")
+            raise StoreUnsound(f"undo data of {place}", expected="a row", got="nothing")
         with sound(f"undo data of {place}"):
             Delta.decode(undo)
     return len(data)

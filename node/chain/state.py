@@ -124,7 +124,7 @@ class ChainState(ChainReading):
         self.old_headers = OldHeaders()
         self.clock_watch = ClockWatch(genesis.params)
         self.votes = Votes(self.params.quorum, self.network_id)
-        self._calling = Calling(self.tree, policy.max_reorg)
+        self._switch = Calling(self.tree, policy.max_reorg)
         self.checkpoint_height = 0
         """Height of the highest checkpoint that was ever in force here; nothing is reorganised below it."""
         self.pruned_below = 0
@@ -159,12 +159,12 @@ class ChainState(ChainReading):
         elif stored != chain.network_id:
             raise ChainMismatch(
                 "wrong-network",
-                f"data directory: expected network {chain.network_id.hex()}, got {stored.hex()}; "
+                f"the data directory belongs to network {stored.hex()}, not {chain.network_id.hex()}; "
                 "use another --data-dir or the genesis file of that network",
             )
         chain._load()
         if len(chain.tree.nodes) > len(chain.tree.active.recent):
-            chain._refuse_wrongly_sealed(chain.tree.active.recent)
+            chain._refuse_unauthorized(chain.tree.active.recent)
         chain.advance()
         return chain
 
@@ -178,7 +178,9 @@ class ChainState(ChainReading):
         """Build the header tree from the store, and run the start-up checks on the tip."""
         with self.store.read() as reader:
             check_genesis(reader.get(Table.META, GENESIS_KEY), self.network_id)
-            lacking = load_headers(reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep)
+            missing_marks = load_headers(
+                reader, self.tree, StoredPast(self.store), keep=self.old_headers.keep
+            )
             height = self.tree.tip.height
             marks = Marks(
                 checkpoint=read_mark(reader, CHECKPOINT_KEY, highest=height),
@@ -188,8 +190,8 @@ class ChainState(ChainReading):
             check_tip(reader, self.tree.active, marks)
             self.schedule = StateView(reader).schedule()
             self.votes.load(ChainReader(reader), StateView(reader))
-        if lacking:
-            self.store.transact(lambda writer: writer.put_many(Table.META, lacking))
+        if missing_marks:
+            self.store.transact(lambda writer: writer.put_many(Table.META, missing_marks))
         self.checkpoint_height = marks.checkpoint
         self.pruned_below = marks.pruned_below
         self.base_height = marks.base
@@ -204,13 +206,13 @@ class ChainState(ChainReading):
     @property
     def call(self) -> Call | None:
         """The pending switch to a checkpoint off the active chain, or None if there is none or it is refused."""
-        call = self._calling.look(self.votes.final, self.lowest_fork)
+        call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
     def take_votes(self, votes: Iterable[Statement]) -> None:
         """Count checkpoint votes that :meth:`Votes.select` returned. :meth:`advance` then switches branch if needed."""
         self.votes.add(votes)
-        self.checkpoint_height = max(self.checkpoint_height, self._calling.held(self.votes.final))
+        self.checkpoint_height = max(self.checkpoint_height, self._switch.held(self.votes.final))
 
     # Protocol versions.
 
@@ -392,7 +394,7 @@ class ChainState(ChainReading):
         """Return the tips of branches that have more work or a quorum's votes, but fork too deep to follow."""
         lowest = self.lowest_fork
         found = self.tree.refused_candidates(checkpoint_height=lowest, max_reorg=self.policy.max_reorg)
-        return found + self._calling.refused(self.votes.final, lowest)
+        return found + self._switch.refused(self.votes.final, lowest)
 
     def _first_group(self, nodes: Sequence[HeaderNode]) -> tuple[HeaderNode, ...]:
         """Return the leading blocks of `nodes` that fit into one catch-up transaction, at least one."""
@@ -434,9 +436,9 @@ class ChainState(ChainReading):
         self.take_votes(())
         for block in done.connected:
             self.waiting.drop(block.hash)
-        self._refuse_wrongly_sealed([self.tree.nodes[block.hash] for block in done.connected])
+        self._refuse_unauthorized([self.tree.nodes[block.hash] for block in done.connected])
 
-    def _refuse_wrongly_sealed(self, connected: Sequence[HeaderNode]) -> None:
+    def _refuse_unauthorized(self, connected: Sequence[HeaderNode]) -> None:
         for node, error in find_wrongly_sealed(self.tree, self.store, connected):
             self.mark_refused(InvalidBlock(node, error))
 

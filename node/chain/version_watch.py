@@ -30,7 +30,7 @@ class VersionWatch:
         self._chain = chain
         self._needed: UpgradeNeeded | None = None
         self._news = asyncio.Event()
-        self._said: tuple[int, int] | None = None
+        self._logged: tuple[int, int] | None = None
         self._bodies = 0
         self.on_tip()
 
@@ -41,17 +41,17 @@ class VersionWatch:
     def on_tip(self) -> None:
         """Log changes to the version schedule, and check that the next block's version is supported."""
         pending = self._chain.scheduled
-        if pending != self._said:
-            self._say(pending)
-        self._said = pending
+        if pending != self._logged:
+            self._log_schedule(pending)
+        self._logged = pending
         self._needed = self._chain.upgrade_needed()
         if self._needed is not None:
             self._news.set()
 
-    def _say(self, pending: tuple[int, int] | None) -> None:
+    def _log_schedule(self, pending: tuple[int, int] | None) -> None:
         if pending is None:
-            if self._said is not None and self._chain.version != self._said[0]:
-                _log.warning("protocol version %d is no longer scheduled", self._said[0])
+            if self._logged is not None and self._chain.version != self._logged[0]:
+                _log.warning("protocol version %d is no longer scheduled", self._logged[0])
             elif self._chain.version in self._chain.versions:
                 _log.warning("protocol version %d is in force from the next block on", self._chain.version)
         elif pending[0] in self._chain.versions:
@@ -73,10 +73,10 @@ class VersionWatch:
             while self._needed is None:
                 self._news.clear()
                 await self._news.wait()
-            if not await self._moves_elsewhere():
+            if not await self._reorganises_away():
                 raise self._needed
 
-    async def _moves_elsewhere(self) -> bool:
+    async def _reorganises_away(self) -> bool:
         """Return whether the chain reorganises away from the unsupported version.
 
         The wait is extended as long as a better branch is being downloaded.

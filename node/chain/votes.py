@@ -58,7 +58,7 @@ class Votes:
 
         Peers that were cut off from this node may need these votes, and a later vote may complete a quorum.
         """
-        found: list[Statement] = []
+        collected: list[Statement] = []
         self._quorum = state.quorum() or self._quorum
         try:
             checkpoint = state.checkpoint()
@@ -71,34 +71,34 @@ class Votes:
             if checkpoint is not None:
                 places[checkpoint] = self._needed(state.administrators())
             for place, count in places.items():
-                found += _votes_for(chain, place, count)
+                collected += _votes_for(chain, place, count)
         except (
             StoreError,
             ConsensusError,
         ) as error:  # peers can supply the votes, and the node works without them
-            _log.warning("the votes in blocks are not all read: %s", error)
-        self.on_connected(found, state.administrators(), state.quorum())
+            _log.warning("could not read all checkpoint votes from stored blocks: %s", error)
+        self.on_connected(collected, state.administrators(), state.quorum())
 
     def on_connected(
         self, votes: Iterable[Statement], administrators: Iterable[bytes], quorum: int | None = None
     ) -> None:
         """Add the votes of newly connected blocks, and adopt the administrators and quorum of the new tip."""
-        standing, needed = frozenset(administrators), quorum or self._first_quorum
+        current, needed = frozenset(administrators), quorum or self._first_quorum
         if needed != self._quorum:
             self._quorum = needed
             self._count()
-        if standing != self._administrators:
+        if current != self._administrators:
             # Votes of former administrators must not outrank those of the current ones.
-            self._administrators, self.final = standing, None
-            self._votes = {author: kept for author, kept in self._votes.items() if author in standing}
+            self._administrators, self.final = current, None
+            self._votes = {author: kept for author, kept in self._votes.items() if author in current}
             self._count()
         self.add(votes)
 
     def select(self, statements: Iterable[Statement]) -> list[Statement]:
         """Return the votes that are new and validly signed by an administrator, without adding them."""
-        return [item for item in votes_among(statements) if self._is_news(item) and self._is_signed(item)]
+        return [item for item in votes_among(statements) if self._is_new(item) and self._is_signed(item)]
 
-    def _is_news(self, vote: Statement) -> bool:
+    def _is_new(self, vote: Statement) -> bool:
         """Return whether a vote would be kept. This runs first, so that old votes cost no signature check."""
         place = _place(vote)
         if place is None or vote.author not in self._administrators:
@@ -133,8 +133,8 @@ class Votes:
         self._by_leaf = {vote.leaf: vote for kept in self._votes.values() for vote in kept.values()}
         voters = Counter(place for kept in self._votes.values() for place in kept)
         needed = self._needed(self._administrators)
-        vouched = [place for place, count in voters.items() if count >= needed]
-        self.final = max((*vouched, *(() if self.final is None else (self.final,))), default=None)
+        with_quorum = [place for place, count in voters.items() if count >= needed]
+        self.final = max((*with_quorum, *(() if self.final is None else (self.final,))), default=None)
 
     def get(self, leaf: bytes) -> Statement | None:
         """Return the vote with this leaf hash, or None."""
@@ -149,12 +149,12 @@ class Votes:
 
 def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statement]:
     """Collect the votes for a block from the blocks above it, until there are `count` or the search limit is hit."""
-    found: list[Statement] = []
+    collected: list[Statement] = []
     for votes in islice(votes_above(chain, *place), BLOCKS_SEARCHED_MAX):
-        found += votes
-        if len(found) >= count:
+        collected += votes
+        if len(collected) >= count:
             break
-    return found
+    return collected
 
 
 def _place(vote: Statement) -> BlockPlace | None:

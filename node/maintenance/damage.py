@@ -9,6 +9,7 @@ from typing import ClassVar
 
 from ...consensus.base.errors import ConsensusError
 from ...consensus.base.kv import MissingNode
+from ..store.errors import INTACT, describe_damage
 
 VALUE_HEX_MAX = 80
 """Most hex digits of a value that an error message shows."""
@@ -23,7 +24,7 @@ class StoreDamage(Exception):
     advice: ClassVar[str] = ADVICE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
-        super().__init__(f"{place}: expected {expected}, got {got}")
+        super().__init__(describe_damage(place, expected, got))
         self.place = place
         self.expected = expected
         self.got = got
@@ -64,7 +65,7 @@ def at(place: str) -> Iterator[None]:
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:
-        raise StoreDamage(place, expected="what its hash commits to", got=str(error)) from error
+        raise StoreDamage(place, expected=INTACT, got=str(error)) from error
 
 
 def check_same(place: str, expected: bytes | None, got: bytes | None) -> None:

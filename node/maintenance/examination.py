@@ -137,7 +137,7 @@ def _genesis(config: NodeConfig) -> Finding:
             "start the node once with --genesis, or create a network with: facechain network init",
         )
     except (OSError, ConsensusError) as error:
-        return problem("genesis", f"{path}: {error}", "get the file again from whoever created the network")
+        return problem("genesis", f"{path}: {error}", "get the file again from the network's creator")
     return good("genesis", f"network {genesis.name} {genesis.network_id.hex()[:16]}…")
 
 

@@ -17,7 +17,7 @@ from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 from ..blocks.index import BODY_DECODE_BYTES_MAX, HEADER_FLAG_BODY, HEADER_FLAG_INVALID, TIP_KEY
 from ..chain.state import ChainState
-from ..store.errors import StoreCorrupt
+from ..store.errors import INTACT, StoreCorrupt
 from ..store.lmdb_file import DATA_NAME, check_file, find_damage
 from ..store.lmdb_store import LmdbStore
 from ..store.meta_keys import CHECKPOINT_KEY, GENESIS_KEY, PRUNED_KEY
@@ -51,7 +51,7 @@ class Reindexed:
 
 
 @dataclass(frozen=True, slots=True)
-class _Stored:
+class _OldHeaders:
     """The old store's headers, grouped into the active chain (`path`), side branches and invalid blocks."""
 
     path: list[SealedHeader]
@@ -68,7 +68,7 @@ def reindex(folder: Path, progress: Progress = silent) -> Reindexed:
     with alone(folder):
         check_file(folder)
         if problem := find_damage(folder):
-            raise StoreCorrupt(folder / DATA_NAME, expected="undamaged pages", got=problem)
+            raise StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=problem)
         with (
             new_file(folder) as work,
             ReadOnlyStore.open(folder, oldest=OLDEST_SCHEMA) as source,
@@ -90,7 +90,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
     chain = ChainState.open(target, genesis)
     total = len(stored.path)
     for number, sealed in enumerate(stored.path, start=1):
-        _feed(chain, reader, sealed, done)
+        _add_block(chain, reader, sealed, done)
         if number % STEP_ROWS == 0:
             _advance(chain, done)
             progress("blocks", number, total)
@@ -98,7 +98,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
     progress("blocks", total, total)
     # Side branches are stored but not connected: the node chooses between them under its own limits.
     for sealed in stored.side:
-        done.side_blocks += _feed(chain, reader, sealed, done)
+        done.side_blocks += _add_block(chain, reader, sealed, done)
     target.transact(chain.flush_pending)
     chain.forget_flushed()
     done.height, done.tip = chain.tree.tip.height, chain.tree.tip.hash
@@ -106,7 +106,7 @@ def _rebuild(reader: Reader, target: LmdbStore, progress: Progress) -> Reindexed
     return done
 
 
-def _read_headers(reader: Reader, done: Reindexed) -> _Stored:
+def _read_headers(reader: Reader, done: Reindexed) -> _OldHeaders:
     headers: dict[bytes, SealedHeader] = {}
     refused = []
     for key, row in reader.scan(Table.HEADERS):
@@ -133,10 +133,10 @@ def _read_headers(reader: Reader, done: Reindexed) -> _Stored:
     if not path or path[0].height != 1:
         # The chain to the tip is broken, so add all readable blocks in order of height.
         path, side = sorted([*path, *side], key=lambda sealed: sealed.height), []
-    return _Stored(path, side, refused)
+    return _OldHeaders(path, side, refused)
 
 
-def _feed(chain: ChainState, reader: Reader, sealed: SealedHeader, done: Reindexed) -> bool:
+def _add_block(chain: ChainState, reader: Reader, sealed: SealedHeader, done: Reindexed) -> bool:
     """Add a block from the old store to the new chain, and return whether it was accepted."""
     try:
         chain.accept_header(sealed, now_ms=sealed.header.time_ms)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from ...media.files.writing import sync_folder
+from ..store.errors import INTACT
 from ..store.lmdb_file import DATA_NAME, find_damage
 from .damage import MaintenanceRefused, StoreDamage
 from .offline import ReadOnlyStore
@@ -35,7 +36,7 @@ def new_file(folder: Path) -> Iterator[Path]:
     try:
         yield work
         if problem := find_damage(work):
-            raise StoreDamage(str(work / DATA_NAME), expected="undamaged pages", got=problem)
+            raise StoreDamage(str(work / DATA_NAME), expected=INTACT, got=problem)
         sync_file(work / DATA_NAME)
         (work / DATA_NAME).replace(folder / DATA_NAME)
         sync_folder(folder)

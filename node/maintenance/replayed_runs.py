@@ -34,7 +34,7 @@ class ReplayedRuns:
         hashes = sorted_hashes(pixel_hashes)
         if not hashes:
             return
-        self._let_go()
+        self._evict_large_run()
         self._live.append(Run.of_block(height, len(hashes) // HASH_BYTES))
         self._hashes[height] = hashes
         while rules.is_due(group := self._live[-rules.FAN :]):
@@ -52,7 +52,7 @@ class ReplayedRuns:
         """See `RunSource.root`."""
         return run_root(self._hashes.get(run.first) or self._read(run))
 
-    def _let_go(self) -> None:
+    def _evict_large_run(self) -> None:
         if self._live and self._live[-1].rows > KEPT_ROWS_MAX:
             self._hashes.pop(self._live[-1].first, None)
 

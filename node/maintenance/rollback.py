@@ -83,7 +83,7 @@ def roll_back_store(
         top = reader.count(Table.ACTIVE) - 1
         _check_height(reader, height, top, force=force)
         above = list(_off_chain(reader, height))
-        dropped = _found(reader, range(height + 1, top + 1), drop)
+        dropped = _checked_ids(reader, range(height + 1, top + 1), drop)
         if refuse and top > height:
             dropped |= _decisions(reader, height + 1)
     store.transact(lambda writer: _forget(writer, above))
@@ -91,7 +91,9 @@ def roll_back_store(
     current = top
     while current > height:
         lowest = max(height, current - GROUP_BLOCKS_MAX)
-        statements += store.transact(_take_back(current, lowest, last=height, refuse=refuse, dropped=dropped))
+        statements += store.transact(
+            _disconnect(current, lowest, last=height, refuse=refuse, dropped=dropped)
+        )
         current = lowest
         progress("blocks", top - current, top - height)
     # The stored mempool may have them too, either unconfirmed or recently confirmed.
@@ -105,11 +107,11 @@ def roll_back_store(
     )
 
 
-def _found(reader: Reader, heights: Iterable[int], wanted: Collection[bytes]) -> set[bytes]:
+def _checked_ids(reader: Reader, heights: Iterable[int], wanted: Collection[bytes]) -> set[bytes]:
     """Return `wanted` as a set. Raises MaintenanceRefused if an id is in neither these blocks nor the mempool."""
     missing = set(wanted)
     if missing:
-        missing -= {item.id for _, item in _waiting(reader)}
+        missing -= {item.id for _, item in _mempool_rows(reader)}
     for height in heights if missing else ():
         missing -= {item.id for item in _statements(reader, height)}
     if missing:
@@ -128,7 +130,7 @@ def _statements(reader: Reader, height: int) -> tuple[Statement, ...]:
     return stored_block(reader, reader.get(Table.ACTIVE, height_key(height)) or b"").body.statements
 
 
-def _waiting(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
+def _mempool_rows(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
     """Yield the stored mempool statements, skipping undecodable rows, which the node deletes at start-up."""
     for leaf, row in reader.scan(Table.MEMPOOL):
         with suppress(DecodeError):
@@ -137,7 +139,7 @@ def _waiting(reader: Reader) -> Iterator[tuple[bytes, Statement]]:
 
 def _drop_rows(writer: Writer, dropped: Collection[bytes]) -> None:
     if dropped:
-        for leaf in [leaf for leaf, item in _waiting(writer) if item.id in dropped]:
+        for leaf in [leaf for leaf, item in _mempool_rows(writer) if item.id in dropped]:
             writer.delete(Table.MEMPOOL, leaf)
 
 
@@ -174,7 +176,7 @@ def _check_height(reader: Reader, height: int, top: int, *, force: bool) -> None
         )
 
 
-def _take_back(
+def _disconnect(
     current: int, lowest: int, *, last: int, refuse: bool, dropped: Collection[bytes]
 ) -> Callable[[Writer], int]:
     def change(writer: Writer) -> int:

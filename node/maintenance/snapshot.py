@@ -93,7 +93,7 @@ def export_snapshot(folder: Path, out: Path, progress: Progress = silent) -> Sna
             for number, block_hash in enumerate(hashes[first:], start=first):
                 body = reader.get(Table.BODIES, block_hash)
                 if body is None:
-                    raise StoreDamage(f"body of block {block_hash.hex()}", expected="it", got="nothing")
+                    raise StoreDamage(f"body of block {block_hash.hex()}", expected="a body", got="nothing")
                 writer.put(Frame.BODY, body)
                 if number % STEP_ROWS == 0:
                     progress("bodies", number, height)
@@ -138,22 +138,22 @@ def import_snapshot(
             raise MaintenanceRefused(f"{folder} already contains a store; choose another --data-dir")
         with file.open("rb") as source, new_file(folder) as work:
             frames = read_frames(source)
-            with _named(file):
-                begun = _begin(frames, expected, network)
+            with _as_snapshot_damage(file):
+                imported = _begin(frames, expected, network)
                 with LmdbStore.open(work) as store:
-                    _fill(store, begun, frames, progress)
+                    _fill(store, imported, frames, progress)
     return Snapshot(
-        network=begun.genesis.network_id,
-        height=begun.height,
-        block_hash=begun.target,
-        state_root=begun.root,
+        network=imported.genesis.network_id,
+        height=imported.height,
+        block_hash=imported.target,
+        state_root=imported.root,
         size_bytes=file.stat().st_size,
-        chainwork=begun.tree.nodes[begun.target].chainwork,
+        chainwork=imported.tree.nodes[imported.target].chainwork,
     )
 
 
 @contextmanager
-def _named(file: Path) -> Iterator[None]:
+def _as_snapshot_damage(file: Path) -> Iterator[None]:
     """Convert validation and decoding errors in the `with` block into `SnapshotDamage` that names `file`."""
     try:
         with at(str(file)):
@@ -182,7 +182,9 @@ def _begin(frames: Iterator[tuple[Frame, bytes]], expected: bytes, network: byte
         raise DecodeError("snapshot", expected=f"{_TARGET.size} bytes of a target", got=f"{len(bound)} bytes")
     height, target, root = _TARGET.unpack(bound)
     if target != expected:
-        raise MaintenanceRefused(f"snapshot: expected block {expected.hex()}, got {target.hex()}")
+        raise MaintenanceRefused(
+            f"the snapshot ends at block {target.hex()}, not {expected.hex()}; check the file and the hash"
+        )
     sealed = genesis_block(genesis)[0].sealed
     return _Import(genesis, BlockTree(sealed, genesis.params), height, target, root, [sealed])
 
@@ -195,33 +197,35 @@ def _take(frames: Iterator[tuple[Frame, bytes]], kind: Frame) -> bytes:
 
 
 def _fill(
-    store: LmdbStore, begun: _Import, frames: Iterator[tuple[Frame, bytes]], progress: Progress
+    store: LmdbStore, imported: _Import, frames: Iterator[tuple[Frame, bytes]], progress: Progress
 ) -> None:
-    for _ in range(begun.height):
-        _add_header(begun, SealedHeader.decode(_take(frames, Frame.HEADER)))
-    check_same("hash of the last header", begun.target, begun.headers[-1].hash)
-    check_same("state root of the last header", begun.root, begun.headers[-1].header.state_root)
+    for _ in range(imported.height):
+        _add_header(imported, SealedHeader.decode(_take(frames, Frame.HEADER)))
+    check_same("hash of the last header", imported.target, imported.headers[-1].hash)
+    check_same("state root of the last header", imported.root, imported.headers[-1].header.state_root)
     for kind, content in frames:
         if kind is not Frame.ENTRY:
             frames = chain([(kind, content)], frames)
             break
-        _add_entry(begun, content)
-    store.transact(lambda writer: _write_state(writer, begun))
-    _check_sealers(store, begun)
-    first, frames = read_dropped(store, begun.headers, frames)
+        _add_entry(imported, content)
+    store.transact(lambda writer: _write_state(writer, imported))
+    _check_producers(store, imported)
+    first, frames = read_dropped(store, imported.headers, frames)
     bodies = _bodies(frames)
-    for start in range(first, begun.height + 1, STEP_ROWS):
-        wanted = min(STEP_ROWS, begun.height + 1 - start)
+    for start in range(first, imported.height + 1, STEP_ROWS):
+        wanted = min(STEP_ROWS, imported.height + 1 - start)
         group = list(islice(bodies, wanted))
         if len(group) != wanted:
-            raise DecodeError("snapshot", expected=f"{begun.height} bodies", got=f"{start + len(group) - 1}")
-        blocks = [_checked_block(begun, start + number, data) for number, data in enumerate(group)]
+            raise DecodeError(
+                "snapshot", expected=f"{imported.height} bodies", got=f"{start + len(group) - 1}"
+            )
+        blocks = [_checked_block(imported, start + number, data) for number, data in enumerate(group)]
         store.transact(partial(_write_blocks, blocks=blocks, with_runs=first == 1))
-        progress("bodies", start + len(group) - 1, begun.height)
+        progress("bodies", start + len(group) - 1, imported.height)
     with store.read() as reader:
         check_committed(reader)
     if next(bodies, None) is not None:
-        raise DecodeError("snapshot", expected=f"{begun.height} bodies", got="more")
+        raise DecodeError("snapshot", expected=f"{imported.height} bodies", got="more")
     if first > 1:
         check_dropped(store)
 
@@ -233,55 +237,55 @@ def _bodies(frames: Iterator[tuple[Frame, bytes]]) -> Iterator[bytes]:
         yield content
 
 
-def _add_header(begun: _Import, sealed: SealedHeader) -> None:
-    parent = begun.tree.get(sealed.header.previous)
-    if parent is None or parent.hash != begun.headers[-1].hash:
-        raise DecodeError("header", expected="one that follows the one before", got=sealed.hash.hex())
-    check_header(sealed.header, begun.tree.context(parent), begun.genesis.params)
-    check_seal(sealed, begun.genesis.network_id)
-    begun.tree.restore(sealed)
-    begun.headers.append(sealed)
+def _add_header(imported: _Import, sealed: SealedHeader) -> None:
+    parent = imported.tree.get(sealed.header.previous)
+    if parent is None or parent.hash != imported.headers[-1].hash:
+        raise DecodeError("header", expected="a child of the previous header", got=sealed.hash.hex())
+    check_header(sealed.header, imported.tree.context(parent), imported.genesis.params)
+    check_seal(sealed, imported.genesis.network_id)
+    imported.tree.restore(sealed)
+    imported.headers.append(sealed)
 
 
-def _add_entry(begun: _Import, content: bytes) -> None:
+def _add_entry(imported: _Import, content: bytes) -> None:
     name, key, value = as_array(unpack(content, max_bytes=len(content)), "state entry", 3)
     buckets = {bucket.value: bucket for bucket in ENTRIES}
     if not isinstance(name, str) or name not in buckets:
-        raise DecodeError("state entry", expected="the name of a mapped bucket", got=repr(name)[:40])
-    begun.entries[buckets[name]][as_bytes(key, "key")] = as_bytes(value, "value")
+        raise DecodeError("state entry", expected="the name of a state bucket", got=repr(name)[:40])
+    imported.entries[buckets[name]][as_bytes(key, "key")] = as_bytes(value, "value")
 
 
-def _write_state(writer: Writer, begun: _Import) -> None:
+def _write_state(writer: Writer, imported: _Import) -> None:
     """Write the state entries, their rebuilt trees, block 0 and the metadata, and check the state root."""
-    for bucket, entries in begun.entries.items():
+    for bucket, entries in imported.entries.items():
         writer.put_many(bucket, sorted(entries.items()))
-    ancestors = [sealed.hash for sealed in begun.headers[:-1]]
-    for tree, nodes in rebuild_trees(begun.entries, ancestors).items():
+    ancestors = [sealed.hash for sealed in imported.headers[:-1]]
+    for tree, nodes in rebuild_trees(imported.entries, ancestors).items():
         writer.put_many(tree, sorted(nodes.rows.items()))
     size = len(ancestors).to_bytes(8, "big")
     if ancestors:
         writer.put(Bucket.META_STATE, _HISTORY_SIZE, size)
-    check_same("state root of the entries", begun.root, state_root(sub_roots(writer)))
-    genesis, delta = genesis_block(begun.genesis)
+    check_same("state root of the entries", imported.root, state_root(sub_roots(writer)))
+    genesis, delta = genesis_block(imported.genesis)
     write_parts(writer, genesis)
     if not ancestors:
         writer.put(Table.UNDO, genesis.hash, delta.encode())
     else:
         writer.put(Table.META, BASE_KEY, size)
     writer.put(Table.ACTIVE, height_key(0), genesis.hash)
-    writer.put(Table.META, NETWORK_KEY, begun.genesis.network_id)
-    writer.put(Table.META, GENESIS_KEY, begun.genesis.encode())
-    writer.put(Table.META, TIP_KEY, begun.target)
+    writer.put(Table.META, NETWORK_KEY, imported.genesis.network_id)
+    writer.put(Table.META, GENESIS_KEY, imported.genesis.encode())
+    writer.put(Table.META, TIP_KEY, imported.target)
     accepted = StateView(writer).checkpoint()
     if accepted is not None:
         writer.put(Table.META, CHECKPOINT_KEY, accepted[0].to_bytes(8, "big"))
 
 
-def _check_sealers(store: LmdbStore, begun: _Import) -> None:
+def _check_producers(store: LmdbStore, imported: _Import) -> None:
     """Check that each header's producer had that role at its height. Role entries keep their whole history."""
     with store.read() as reader:
         state = StateView(reader)
-        for sealed in begun.headers[1:]:
+        for sealed in imported.headers[1:]:
             producer = sealed.header.producer
             if not state.role(SEALING_ROLE, producer).holds_at(sealed.height):
                 raise DecodeError(
@@ -291,11 +295,11 @@ def _check_sealers(store: LmdbStore, begun: _Import) -> None:
                 )
 
 
-def _checked_block(begun: _Import, height: int, data: bytes) -> Block:
-    sealed = begun.headers[height]
+def _checked_block(imported: _Import, height: int, data: bytes) -> Block:
+    sealed = imported.headers[height]
     body = Body.decode(data, max_bytes=BODY_DECODE_BYTES_MAX)
-    parent = begun.headers[height - 1].header
-    check_body(sealed.header, body, begun.genesis.params, parent_time_ms=parent.time_ms)
+    parent = imported.headers[height - 1].header
+    check_body(sealed.header, body, imported.genesis.params, parent_time_ms=parent.time_ms)
     return Block(sealed, body)
 
 

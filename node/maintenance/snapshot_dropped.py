@@ -85,7 +85,7 @@ def _put(rows: Iterable[Row]) -> Callable[[Writer], None]:
 def _row(content: bytes) -> Row:
     table, key, value = as_array(unpack(content, max_bytes=len(content)), "row", 3)
     if table not in {*RUNS, Table.LOOKS} and (table, key) != (Table.META, PRUNED_ROWS_KEY):
-        raise DecodeError("row", expected="one of a table about records", got=repr(table)[:40])
+        raise DecodeError("row", expected="a row of the record index", got=repr(table)[:40])
     return str(table), as_bytes(key, "key"), as_bytes(value, "value")
 
 

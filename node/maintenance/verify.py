@@ -14,7 +14,7 @@ from typing import Final
 from ...consensus.params import Genesis
 from ..blocks.index import TIP_KEY
 from ..blocks.pruned_body import PRUNED_ROWS_KEY
-from ..store.errors import StoreCorrupt
+from ..store.errors import INTACT, StoreCorrupt
 from ..store.lmdb_file import DATA_NAME, check_file, find_damage
 from ..store.meta_keys import BASE_KEY, CHECKPOINT_KEY, GENESIS_KEY, NETWORK_KEY, PRUNED_KEY, WORK_PREFIX
 from ..store.port import Reader
@@ -92,7 +92,7 @@ def _check_pages(folder: Path, report: Verification, progress: Progress) -> None
     size = path.stat().st_size
     progress("pages", 0, size)
     if problem := find_damage(folder):
-        raise StoreCorrupt(path, expected="undamaged pages", got=problem)
+        raise StoreCorrupt(path, expected=INTACT, got=problem)
     progress("pages", size, size)
     report.note(Level.FILE, "data file: structure of every page in use, and the list of free pages", 1, size)
 

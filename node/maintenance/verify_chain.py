@@ -31,7 +31,7 @@ def check_headers(job: Job) -> None:
     headers = sorted((_read_header(key, row) for key, row in rows), key=lambda item: item[0].height)
     genesis = genesis_block(job.genesis)[0]
     if not headers or headers[0][0].encode() != genesis.sealed.encode():
-        raise StoreDamage("header of block 0", expected=genesis.hash.hex(), got="another or none")
+        raise StoreDamage("header of block 0", expected=genesis.hash.hex(), got="another block or none")
     tree = BlockTree(genesis.sealed, job.genesis.params)
     for number, (sealed, flags) in enumerate(headers[1:], start=1):
         with at(f"header {sealed.hash.hex()} at height {sealed.height}"):
@@ -66,7 +66,7 @@ def _check_one(job: Job, tree: BlockTree, sealed: SealedHeader, flags: int) -> N
     elif not meets_target(sealed.hash, sealed.header.bits):
         raise DecodeError("work", expected=f"a hash below {sealed.header.bits:#010x}", got=sealed.hash.hex())
     if flags & HEADER_FLAG_BODY and not _has_body(job, sealed.header):
-        raise DecodeError("flags", expected="the body that they announce", got="none")
+        raise DecodeError("flags", expected="a stored body", got="none")
 
 
 def _has_body(job: Job, header: Header) -> bool:
@@ -87,7 +87,7 @@ def _check_active(job: Job, headers: dict[bytes, tuple[SealedHeader, int]]) -> N
             raise StoreDamage(place, expected="the hash of a stored header", got=block_hash.hex())
         sealed, flags = headers[block_hash]
         if flags != HEADER_FLAG_BODY:
-            raise StoreDamage(place, expected="a header whose body is here", got=f"flags {flags}")
+            raise StoreDamage(place, expected="a header with a stored body", got=f"flags {flags}")
         if height:
             check_same(f"{place}: link to the block below", previous, sealed.header.previous)
         previous = block_hash
@@ -141,7 +141,7 @@ def _header_of(job: Job, block_hash: bytes, what: str) -> Header:
     if row is None or row[-1] != HEADER_FLAG_BODY:
         got = "none" if row is None else f"flags {row[-1]}"
         raise StoreDamage(
-            f"{what} of block {block_hash.hex()}", expected="a header that announces it", got=got
+            f"{what} of block {block_hash.hex()}", expected="a header flagged as having a body", got=got
         )
     return SealedHeader.decode(row[:-1]).header
 
@@ -186,7 +186,7 @@ def _check_pruned(job: Job) -> None:
             for stub in body.stubs:
                 _check_signature(job, stub.header.author, stub.signature, stub.id)
                 if (stub.payload is None) != (stub.header.kind is Kind.IMAGE_BATCH):
-                    raise DecodeError("payload", expected="one, unless it is a batch's", got="the contrary")
+                    raise DecodeError("payload", expected="one for all but batches", got="the opposite")
                 if (kept := stub.statement()) is not None:
                     check_payload_hash(kept)
         statements += len(body.stubs)

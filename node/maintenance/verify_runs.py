@@ -11,6 +11,7 @@ from ...consensus.base.kv import Bucket
 from ...consensus.record_runs import RootedRun, stack_rows
 from ...consensus.state import record_index
 from ..blocks.pruned_body import RowSum
+from ..store.errors import INTACT
 from ..store.port import Reader
 from ..store.record_runs.directory import Run, RunsDamaged, directory_of, live_runs
 from ..store.record_runs.placed import ROW_BYTES, PlacedRecords, count_rows
@@ -85,7 +86,7 @@ class RunsCheck:
         try:
             stored = read_run(self._job.reader, table, run)
         except RunsDamaged as damaged:
-            raise StoreDamage(place, expected="its rows", got=str(damaged)) from damaged
+            raise StoreDamage(place, expected=INTACT, got=str(damaged)) from damaged
         if not is_ascending(stored):
             raise StoreDamage(place, expected="ascending rows", got="rows out of order")
         held = np.concatenate([np.empty((0, ROW_BYTES), np.uint8), *self._rows[table]])
@@ -115,7 +116,7 @@ def check_committed(reader: Reader) -> int:
     try:
         made = [RootedRun(run, trees.tree(reader, run).root) for run in runs]
     except RunsDamaged as damaged:
-        raise StoreDamage("record index of the state", expected="its rows", got=str(damaged)) from damaged
+        raise StoreDamage("record index of the state", expected=INTACT, got=str(damaged)) from damaged
     compare_rows("record index of the state,", stack_rows(made), reader.scan(Bucket.RECORD_INDEX))
     return len(runs)
 

@@ -42,7 +42,7 @@ RETRY_SECONDS_MAX: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
-class _Sealed:
+class _Confirmed:
     """The number of statements that one block confirmed: in total, and from this node's clients."""
 
     at: float
@@ -68,7 +68,7 @@ class Allowance:
     def __init__(self, *, spacing_ms: int) -> None:
         """`spacing_ms` is the network's target interval between blocks."""
         self._seconds = max(BACKLOG_SECONDS, BACKLOG_SPACINGS * spacing_ms / 1_000)
-        self._blocks: deque[_Sealed] = deque(maxlen=RATE_BLOCKS + 1)
+        self._blocks: deque[_Confirmed] = deque(maxlen=RATE_BLOCKS + 1)
         self._own: dict[bytes, bytes] = {}
         """The author of each waiting statement from this node's clients, by leaf hash."""
         self._authors: Counter[bytes] = Counter()
@@ -92,7 +92,7 @@ class Allowance:
 
     def on_block(self, statements: int, now: float) -> None:
         """Record how many statements a block confirmed. Call `on_left` for the confirmed statements first."""
-        self._blocks.append(_Sealed(now, statements, self._own_left))
+        self._blocks.append(_Confirmed(now, statements, self._own_left))
         self._own_left = 0
 
     def keep(self, leaves: Container[bytes]) -> None:
@@ -113,9 +113,9 @@ class Allowance:
         every, own = self.rates(now)
         # Copy first: the writer thread may append while a request handler reads.
         blocks = list(self._blocks)
-        lately = sum(block.all for block in blocks if now - block.at < IDLE_SECONDS)
+        recent = sum(block.all for block in blocks if now - block.at < IDLE_SECONDS)
         others = max(0, waiting - len(self._own))
-        idle = max(0, IDLE_STATEMENTS - lately - others)
+        idle = max(0, IDLE_STATEMENTS - recent - others)
         limit = OWN_MIN + idle + int(self._seconds * own)
         excess = max(0, len(self._own) - limit)
         return Limits(

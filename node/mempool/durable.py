@@ -112,12 +112,12 @@ class DurableMempool:
             answers = self._admit_all(statements, tip)
         # A later statement of the submission may have displaced an earlier one of another author.
         answers = [self._still_held(answer) for answer in answers]
-        self._protect([answer.statement.leaf for answer in answers if answer.queued])
+        self._persist([answer.statement.leaf for answer in answers if answer.queued])
         return tuple(answers)
 
     def keep(self, leaves: Iterable[bytes]) -> None:
         """Store and acknowledge pooled statements that came from peers, as if a client had submitted them."""
-        self._protect([leaf for leaf in leaves if leaf in self.pool])
+        self._persist([leaf for leaf in leaves if leaf in self.pool])
 
     def select(self, *, blocks: int = 1) -> tuple[Statement, ...]:
         """Select statements for the next `blocks` blocks, in an order in which they are valid."""
@@ -150,9 +150,9 @@ class DurableMempool:
             height = tip.height
         self._settle_rows((*drops, *tried), height, everything=bool(gone))
         returned = self._rows if gone else [statement.leaf for statement in back]
-        self._protect([leaf for leaf in returned if leaf in self.pool])
+        self._persist([leaf for leaf in returned if leaf in self.pool])
         if deep:
-            self._protect([leaf for leaf in self.pool.leaves() if leaf not in before])
+            self._persist([leaf for leaf in self.pool.leaves() if leaf not in before])
         if gone:
             self._forget_left_tip()
         return drops + tuple(drop for drop in tried if drop.leaf not in buried)
@@ -160,12 +160,12 @@ class DurableMempool:
     def _admit_all(self, statements: Sequence[Statement], tip: Tip) -> list[Submission]:
         """Admit statements in order. After a `MempoolFull`, the author's later ones get it too, not a `SequenceGap`."""
         limits = self.pool.room(time.monotonic())
-        told: dict[bytes, MempoolFull] = {}
+        throttled: dict[bytes, MempoolFull] = {}
         answers: list[Submission] = []
         for statement in statements:
-            answer = self._admit(statement, tip, limits, told.get(statement.author))
+            answer = self._admit(statement, tip, limits, throttled.get(statement.author))
             if isinstance(answer.refusal, MempoolFull):
-                told[statement.author] = answer.refusal
+                throttled[statement.author] = answer.refusal
             answers.append(answer)
         return answers
 
@@ -187,7 +187,7 @@ class DurableMempool:
             return answer
         return Submission(statement=answer.statement, queued=False, refusal=self.pool.full())
 
-    def _protect(self, leaves: Sequence[bytes]) -> None:
+    def _persist(self, leaves: Sequence[bytes]) -> None:
         """Store the statements `leaves` and their authors' earlier ones, then acknowledge them."""
         rows = {
             item.leaf: item.encode()
@@ -223,9 +223,9 @@ class DurableMempool:
                 self._buried.setdefault(leaf, height)
             if code == EXPIRED:
                 gone.add(leaf)
-        self._delete(gone | self._due(height))
+        self._delete(gone | self._due_for_deletion(height))
 
-    def _due(self, height: int) -> set[bytes]:
+    def _due_for_deletion(self, height: int) -> set[bytes]:
         """Return the leaf hashes of stored statements that left the pool long enough ago to be deleted.
 
         To batch deletions, nothing is returned until the oldest is `SPARE_ROWS_BLOCKS` overdue. Both
@@ -280,7 +280,7 @@ class DurableMempool:
             drops += self.pool.restore(statements, tip)
             height = tip.height
         self._settle_rows(drops, height, everything=True)
-        self._protect(self.pool.leaves())
+        self._persist(self.pool.leaves())
         self._forget_left_tip()
 
     def _forget_left_tip(self) -> None:
@@ -297,12 +297,12 @@ class DurableMempool:
 
 def _left_branch(reader: Reader, read: ReadBlock) -> tuple[Block, ...]:
     """Return the blocks that a deep reorganisation disconnected if the node stopped before updating the mempool."""
-    chain, found = ChainReader(reader), list[Block]()
+    chain, blocks = ChainReader(reader), list[Block]()
     block_hash = reader.get(Table.META, LEFT_TIP_KEY)
     while block_hash is not None and reader.get(Table.BODIES, block_hash) is not None:
         sealed = chain.sealed_header(block_hash)
         if sealed is None or chain.block_hash(sealed.height) == block_hash:
             break
-        found.append(StoredBlock(sealed, read))
+        blocks.append(StoredBlock(sealed, read))
         block_hash = sealed.header.previous
-    return tuple(found)
+    return tuple(blocks)

@@ -68,7 +68,7 @@ class SequenceGap(MempoolRefusal):
     def __init__(self, *, expected: int, got: int) -> None:
         super().__init__(
             "sequence-gap",
-            f"expected sequence {expected}, got {got}; submit the author's statements from {expected} on first",
+            f"sequence {got} leaves a gap; first submit the author's statements from sequence {expected} on",
         )
         self.expected = expected
         self.got = got
@@ -80,7 +80,7 @@ class SequenceTaken(MempoolRefusal):
     def __init__(self, *, sequence: int, held: bytes, following: int) -> None:
         super().__init__(
             "sequence-taken",
-            f"sequence {sequence} is held by statement {held.hex()}; "
+            f"sequence {sequence} is already used by statement {held.hex()}; "
             f"sign with sequence {following}, or wait for a block",
         )
         self.sequence = sequence
@@ -94,8 +94,7 @@ class MempoolFull(MempoolRefusal):
     def __init__(self, *, what: str, limit: int, retry_after_seconds: int) -> None:
         super().__init__(
             "mempool-full",
-            f"expected at most {limit} {what} waiting for a block, got more; "
-            f"try again in {retry_after_seconds} s",
+            f"the mempool has reached its limit of {limit} {what}; try again in {retry_after_seconds} s",
         )
         self.retry_after_seconds = retry_after_seconds
 

@@ -50,8 +50,8 @@ class Mempool:
         """Raises ValueError if `limits` are too small for one statement of the network's maximum size."""
         if min(limits.bytes, limits.author_bytes) < params.max_statement_bytes:
             raise ValueError(
-                f"mempool bytes: expected at least {params.max_statement_bytes} for the pool and an author, "
-                f"got {limits.bytes} and {limits.author_bytes}"
+                f"the mempool's limits of {limits.bytes} bytes in total and {limits.author_bytes} per author "
+                f"must be at least {params.max_statement_bytes}, the size of the largest statement"
             )
         self.params = params
         self.limits = limits
@@ -147,9 +147,9 @@ class Mempool:
         known = self._by_id.get(statement.id)
         if known is not None:
             return Admitted(statement=known.statement, known=True)
-        return self._take(item, tip, lambda size: self._room_for(statement.author, size))
+        return self._admit(item, tip, lambda size: self._evictions_for(statement.author, size))
 
-    def _take(
+    def _admit(
         self, item: Statement | Checked, tip: Tip, room: Callable[[int], tuple[Entry, ...]]
     ) -> Admitted:
         """Validate a statement, cheapest checks first, then evict the entries that `room` returns and add it."""
@@ -182,7 +182,7 @@ class Mempool:
             self._tip_hash = tip.hash
         if tip.hash != self._tip_hash:
             raise ValueError(
-                f"mempool tip: expected {self._tip_hash.hex()}, got {tip.hash.hex()}; call on_update first"
+                f"the mempool is at tip {self._tip_hash.hex()}, not {tip.hash.hex()}; call on_update first"
             )
 
     def _check_sequence(self, statement: Statement, tip: Tip) -> None:
@@ -200,7 +200,7 @@ class Mempool:
                 "bad-sequence", expected=f"sequence {following}", got=f"sequence {statement.sequence}"
             )
 
-    def _room_for(self, author: bytes, size: int) -> tuple[Entry, ...]:
+    def _evictions_for(self, author: bytes, size: int) -> tuple[Entry, ...]:
         """Return the entries to evict so that `author` can add `size` bytes, or raise MempoolFull."""
         limits = self.limits
         queue = self._authors.get(author, AuthorQueue())
@@ -279,7 +279,7 @@ class Mempool:
     def restore(self, statements: Iterable[Statement], tip: Tip) -> tuple[Drop, ...]:
         """Re-add statements from the store, each author's in sequence order. Return those that were dropped."""
         self._check_tip(tip)
-        return self._retake(statements, tip)
+        return self._readmit(statements, tip)
 
     # Following the chain
 
@@ -303,14 +303,14 @@ class Mempool:
         returned, lost = self._returned(gone, confirmed, tip)
         drops += lost
         for queue in self._authors.values():
-            drops += self._settle(queue, confirmed, tip)
+            drops += self._remove_confirmed(queue, confirmed, tip)
         if now is not None:
             self.allowance.on_block(len(confirmed), now)
         self._forget_empty()
         if gone:
             drops += self._rebuild(returned, tip)
         for queue in self._authors.values():
-            drops += self._check_standing(queue, tip)
+            drops += self._drop_invalid(queue, tip)
         self._forget_empty()
         alive = {queue.entries[0].statement.leaf for queue in self._authors.values()}
         self._stalled = {leaf: height for leaf, height in self._stalled.items() if leaf in alive}
@@ -338,32 +338,32 @@ class Mempool:
             returned.append(item)
         return returned, lost
 
-    def _settle(self, queue: AuthorQueue, confirmed: set[bytes], tip: Tip) -> Iterator[Drop]:
+    def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: Tip) -> Iterator[Drop]:
         """Remove an author's statements whose sequence numbers the chain has used. Yield those that lost a conflict."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
             self._forget(entry)
             if entry.statement.id not in confirmed:
-                yield self._drop(entry.statement, tip, "sequence-taken", "a block holds another statement")
+                yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
     def _rebuild(self, returned: list[Statement], tip: Tip) -> tuple[Drop, ...]:
         """Refill the pool after a reorganisation. `returned` go first, since their sequence numbers are lower."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
-        promised = {author: queue.protected for author, queue in self._authors.items()}
+        acknowledged = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
         self.checked.clear()
         self._by_id.clear()
         self._authors.clear()
         self._pending.clear()
         self.size_bytes = 0
-        drops = self._retake([*returned, *waiting], tip)
+        drops = self._readmit([*returned, *waiting], tip)
         self.allowance.keep(self._entries)
         for author, queue in self._authors.items():
-            queue.protected = min(promised.get(author, 0), queue.following)
+            queue.protected = min(acknowledged.get(author, 0), queue.following)
         return drops
 
-    def _retake(self, items: Iterable[Statement | Checked], tip: Tip) -> tuple[Drop, ...]:
+    def _readmit(self, items: Iterable[Statement | Checked], tip: Tip) -> tuple[Drop, ...]:
         """Re-add statements, retrying those with missing dependencies while there is progress. Return the drops."""
         drops: list[Drop] = []
         waiting = list(items)
@@ -374,7 +374,7 @@ class Mempool:
                 if statement.id in self._by_id:
                     continue
                 try:
-                    self._take(item, tip, self._reserved_room)
+                    self._admit(item, tip, self._reserved_room)
                 except (RuleViolation, MempoolRefusal) as error:
                     if error.code in FIXABLE or isinstance(error, SequenceGap):
                         again.append((item, error))
@@ -388,18 +388,18 @@ class Mempool:
             drops.append(self._drop(statement, tip, reason.code, reason.message))
         return tuple(drops)
 
-    def _check_standing(self, queue: AuthorQueue, tip: Tip) -> tuple[Drop, ...]:
+    def _drop_invalid(self, queue: AuthorQueue, tip: Tip) -> tuple[Drop, ...]:
         """Drop an author's first statement that is expired, unauthorised or invalid, and all after it."""
         first = queue.entries[0].statement
         held = tip.state.roles_at(first.author, tip.height + 1)
         for index, entry in enumerate(queue.entries):
             header = entry.statement.header
             if header.valid_until_height <= tip.height:
-                message = f"expected a block up to height {header.valid_until_height}, got none"
-                return self._cut(queue, index, tip, "expired-statement", message)
+                message = f"no block included it up to its last valid height, {header.valid_until_height}"
+                return self._drop_from(queue, index, tip, "expired-statement", message)
             if not held & PERMISSIONS[header.kind]:
-                message = f"expected a role for {header.kind.label} at height {tip.height + 1}, got none"
-                return self._cut(queue, index, tip, "unauthorized-author", message)
+                message = f"the author has no role for {header.kind.label} at height {tip.height + 1}"
+                return self._drop_from(queue, index, tip, "unauthorized-author", message)
         try:
             Pending(self.params).apply(tip, queue.entries[0].checked)
         except RuleViolation as error:
@@ -420,9 +420,11 @@ class Mempool:
             since = self._stalled.setdefault(entry.statement.leaf, tip.height)
             if tip.height - since < self.limits.stalled_blocks:
                 return ()
-        return self._cut(queue, 0, tip, error.code, error.message)
+        return self._drop_from(queue, 0, tip, error.code, error.message)
 
-    def _cut(self, queue: AuthorQueue, index: int, tip: Tip, code: str, message: str) -> tuple[Drop, ...]:
+    def _drop_from(
+        self, queue: AuthorQueue, index: int, tip: Tip, code: str, message: str
+    ) -> tuple[Drop, ...]:
         """Drop an author's statement at `index` and all later ones, which would otherwise follow a gap."""
         cause = queue.entries[index].statement
         drops = []
@@ -442,7 +444,7 @@ class Mempool:
         self._forget(entry)
         if not self._authors[author]:
             del self._authors[author]
-        return self._drop(entry.statement, tip, "evicted", "the pool was full; it was not acknowledged here")
+        return self._drop(entry.statement, tip, "evicted", "the mempool was full; submit it again")
 
     def _forget(self, entry: Entry) -> None:
         """Remove an entry from the pool's indexes and totals, after it was taken off its author's queue."""

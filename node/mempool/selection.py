@@ -23,7 +23,7 @@ class BlockRoom:
     max_author_bytes: int
 
 
-class _Line:
+class _AuthorCursor:
     """A cursor over one author's statements that have not been selected yet."""
 
     def __init__(self, queue: AuthorQueue, quota_bytes: int) -> None:
@@ -48,27 +48,27 @@ def select_statements(
     chosen: list[Statement] = []
     left_bytes = room.max_bytes
     ordered = sorted(queues, key=lambda queue: queue.entries[0].arrival)
-    lines = [_Line(queue, room.max_author_bytes) for queue in ordered]
-    while lines:
-        refused: list[_Line] = []
+    cursors = [_AuthorCursor(queue, room.max_author_bytes) for queue in ordered]
+    while cursors:
+        refused: list[_AuthorCursor] = []
         before = len(chosen)
-        while lines:
+        while cursors:
             following = []
-            for line in lines:
-                entry = line.head
-                if entry is None or entry.size_bytes > min(left_bytes, line.quota_bytes):
+            for cursor in cursors:
+                entry = cursor.head
+                if entry is None or entry.size_bytes > min(left_bytes, cursor.quota_bytes):
                     continue
                 if len(chosen) == room.max_statements:
                     return tuple(chosen)
                 if not _fits(pending, tip, entry):
-                    refused.append(line)
+                    refused.append(cursor)
                     continue
                 chosen.append(entry.statement)
                 left_bytes -= entry.size_bytes
-                line.advance(entry.size_bytes)
-                following.append(line)
-            lines = following
-        lines = refused if len(chosen) > before else []
+                cursor.advance(entry.size_bytes)
+                following.append(cursor)
+            cursors = following
+        cursors = refused if len(chosen) > before else []
     return tuple(chosen)
 
 

@@ -42,8 +42,8 @@ def check_version(checked: Checked, transition: Transition) -> None:
     if first > transition.version:
         raise MempoolRefusal(
             "bad-payload",
-            f"expected fields of protocol version {transition.version}, got one of version {first}; "
-            "administrators schedule versions",
+            f"the statement needs protocol version {first}, but the network is at version {transition.version}; "
+            "administrators must schedule the upgrade first",
         )
 
 
@@ -81,7 +81,7 @@ def add_to(transition: Transition, checked: Checked) -> None:
             raise
         raise RuleViolation(
             OWN_SEALER,
-            expected="another producer at work, whose block can hold this",
+            expected="another active producer, whose block can include this",
             got="blocks of that key alone; let another producer mine, then ask again",
         ) from error
 

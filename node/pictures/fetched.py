@@ -65,7 +65,7 @@ class FetchedImages:
     def count_files(self) -> None:
         """Scan the folder to initialise the file count, total size and oldest time."""
         with self._lock:
-            self._look()
+            self._scan()
 
     def fit(self) -> None:
         """Evict the oldest files if the cache exceeds its quota or the disk is nearly full."""
@@ -111,12 +111,12 @@ class FetchedImages:
     def _allowed(self) -> int:
         """Return the size that the cache may have now, given its quota and the free disk space."""
         try:
-            free = shutil.disk_usage(self._existing()).free
+            free = shutil.disk_usage(self._existing_folder()).free
         except OSError:
             return 0
         return min(self._quota_bytes, self.size_bytes + free - self._free_disk_bytes)
 
-    def _existing(self) -> Path:
+    def _existing_folder(self) -> Path:
         """Return the cache folder, or its nearest existing ancestor."""
         folder = self._files.root
         while not folder.exists() and folder != folder.parent:
@@ -152,7 +152,7 @@ class FetchedImages:
                 stay.add(date)
         self._oldest_s = min(stay, default=0)
 
-    def _look(self) -> None:
+    def _scan(self) -> None:
         self.size_bytes = self.count = self._oldest_s = 0
         for _, state in self._files.files():
             self.size_bytes += state.st_size

@@ -71,7 +71,7 @@ class ImageFetcher:
         self._missing = MissingImages(runner.chain, folders)
         self._wake = asyncio.Event()
         self._paused_until = self._fit_at = 0.0
-        self._is_begun = False
+        self._is_scanned = False
         """Whether the cache folder has been scanned since start-up."""
         self._has_news = False
         """Whether a new block has arrived, whose images take priority."""
@@ -79,7 +79,7 @@ class ImageFetcher:
         self._awaited: dict[bytes, asyncio.Future[bytes | None]] = {}
         """Futures of the individually requested images, by file hash."""
         self._withdrawn: list[Retract] = []
-        self._left: list[Block] = []
+        self._disconnected: list[Block] = []
         """Disconnected blocks whose cached images have yet to be removed."""
         runner.moved.subscribe(self._on_update)
 
@@ -120,7 +120,7 @@ class ImageFetcher:
         for block in whole(update.connected):
             retracts = (item.decode_payload() for item in block.body.statements if item.kind is Kind.RETRACT)
             self._withdrawn += [item for item in retracts if isinstance(item, Retract)]
-        self._left += whole(update.disconnected)
+        self._disconnected += whole(update.disconnected)
         self._wake.set()
 
     async def fetch(self, digest: bytes) -> bytes | None:
@@ -166,7 +166,7 @@ class ImageFetcher:
             if self._keeping:
                 await asyncio.wait(self._keeping)
 
-    def _look_at_all(self) -> None:
+    def _schedule_all_blocks(self) -> None:
         chain = self._runner.chain
         self._agenda.on_blocks(max(chain.pruned_below, 1), chain.tree.tip.height)
 
@@ -184,28 +184,28 @@ class ImageFetcher:
 
     async def _step_safely(self) -> None:
         try:
-            if not self._is_begun:
+            if not self._is_scanned:
                 await asyncio.to_thread(self._folders.fetched.count_files)
-                self._look_at_all()
-                self._is_begun = True
+                self._schedule_all_blocks()
+                self._is_scanned = True
             await self._clean()
             await self._step()
         except (OSError, StoreError, ConsensusError) as error:
             self._pause(error)
         except Exception as error:  # noqa: BLE001 - a failure with images must not stop the node
-            _log.exception("a fault of this node in fetching images")
+            _log.exception("unexpected error while fetching images")
             self._pause(error)
 
     def _pause(self, error: Exception) -> None:
         """Pause fetching for `FIT_SECONDS` after an error, and schedule all blocks to be examined again."""
-        _log.warning("no images are fetched for %g s: %s", FIT_SECONDS, error)
+        _log.warning("fetching images is paused for %g s: %s", FIT_SECONDS, error)
         self._paused_until = time.monotonic() + FIT_SECONDS
         self._fetch.drop(range(self._runner.chain.tree.tip.height + 1))
-        self._look_at_all()
+        self._schedule_all_blocks()
 
     async def _clean(self) -> None:
         """Remove cached images that were withdrawn, were in disconnected blocks, or exceed the quota."""
-        left, self._left = self._left, []
+        left, self._disconnected = self._disconnected, []
         if left:
             await asyncio.to_thread(self._missing.forget, left, self._runner.mempool.pool)
         withdrawn, self._withdrawn = self._withdrawn, []

@@ -68,11 +68,11 @@ class ImageServer:
         held = await self._read(partial(self._held, message), b"")
         return HeldFiles(block_hash=message.block_hash, start=message.start, held=held)
 
-    async def _read(self, look: Callable[[], T], otherwise: T) -> T:
+    async def _read(self, read: Callable[[], T], otherwise: T) -> T:
         """Run a disk read in a thread, one at a time. If it fails, log the error and return `otherwise`."""
         try:
             async with self._reading:
-                return await asyncio.to_thread(look)
+                return await asyncio.to_thread(read)
         except (OSError, StoreError, ConsensusError) as error:
             _log.warning("images cannot be served: %s", error)
             return otherwise

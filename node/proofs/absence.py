@@ -61,19 +61,19 @@ class AbsenceProver:
         if not self._lock.acquire(timeout=PATIENCE_SECONDS):
             raise AbsenceUnprovable("busy", _BUSY)
         try:
-            linked, lasts = self._links.newest(chain)
-            if not lasts:
+            linked, is_settled = self._links.newest(chain)
+            if not is_settled:
                 raise AbsenceUnprovable("busy", _BUSY)
             if linked is not None and has_second_rules(linked[0].block.header.version):
                 state, links = linked
-                return _Collector(chain, trees, pixel_hash).collect(state, state.block, links)
+                return _AbsenceCollector(chain, trees, pixel_hash).collect(state, state.block, links)
             tip = sealed_header(chain, chain.tip_hash())
-            return _Collector(chain, trees, pixel_hash).collect(chain.reader, tip, ())
+            return _AbsenceCollector(chain, trees, pixel_hash).collect(chain.reader, tip, ())
         finally:
             self._lock.release()
 
 
-class _Collector:
+class _AbsenceCollector:
     """Collects the proof of absence for one pixel hash from one snapshot of the chain."""
 
     def __init__(self, chain: ChainReader, trees: RunTrees, pixel_hash: bytes) -> None:
@@ -86,8 +86,8 @@ class _Collector:
         if not has_second_rules(anchor.header.version) or not anchor.height:
             raise AbsenceUnprovable(
                 "records-not-committed",
-                "proof of absence: expected a chain under protocol version 2, which commits to all records, got block "
-                f"{anchor.height} of version {anchor.header.version}",
+                "a proof of absence needs a mined block of protocol version 2, which commits to all records, "
+                f"but the chain is at block {anchor.height} of version {anchor.header.version}",
             )
         runs = record_index(state).runs()
         file = AbsenceFile(

@@ -67,7 +67,7 @@ def build_evidence(chain: ChainReader, place: RecordPlace) -> bytes:
 def collect_evidence(chain: ChainReader, place: RecordPlace) -> Evidence:
     """Return the evidence for the record at `place`, anchored at the tip. Raises EvidenceUnavailable."""
     tip = sealed_header(chain, chain.tip_hash())
-    return _Collector(chain, chain.reader, tip).collect(place)
+    return _EvidenceCollector(chain, chain.reader, tip).collect(place)
 
 
 def collect_linked_evidence(
@@ -80,9 +80,9 @@ def collect_linked_evidence(
     Raises:
         EvidenceUnavailable: no record is there, or its block's body was pruned.
     """
-    collector = _Collector(chain, state, state.block)
-    told = collector.collect(place)
-    return replace(told, links=links, later=collector.later(told, links[-1]))
+    collector = _EvidenceCollector(chain, state, state.block)
+    included = collector.collect(place)
+    return replace(included, links=links, later=collector.later(included, links[-1]))
 
 
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
@@ -97,7 +97,7 @@ def _prove(state: StateReader, bucket: Bucket, key: bytes) -> EntryProof:
     return EntryProof(value=state.get(bucket, key), proof=prove_entry(state, bucket, key))
 
 
-class _Collector:
+class _EvidenceCollector:
     """Assembles the evidence for one record, caching the block bodies that it reads."""
 
     def __init__(self, chain: ChainReader, state: StateReader, anchor: SealedHeader) -> None:
@@ -212,25 +212,27 @@ class _Collector:
 
     def _related(self, batch: Statement, record: Record, index: int) -> list[Mention]:
         """Return the distinct statements of a record's provenance that fit into a proof file, most important first."""
-        told: dict[bytes, Mention] = {}
+        included: dict[bytes, Mention] = {}
         for found in self._groups(batch, record, index):
             group = tuple(item for item in found if item[0].height <= self.anchor.height)
             if not group and any(item[1].kind is not Kind.RETRACT for item in found):
                 continue
             self.after += [item[1] for item in found if item not in group]
-            new = {item[1].id: item for item in group if item[1].id not in told}
+            new = {item[1].id: item for item in group if item[1].id not in included}
             fits = all(len(item[1].payload) <= MAX_STATEMENT_PAYLOAD_BYTES for item in new.values())
-            if fits and len(told) + len(new) <= MAX_STATEMENTS:
-                told |= new
-        return list(told.values())
+            if fits and len(included) + len(new) <= MAX_STATEMENTS:
+                included |= new
+        return list(included.values())
 
-    def later(self, told: Evidence, link: Link) -> tuple[Statement, ...]:
+    def later(self, included: Evidence, link: Link) -> tuple[Statement, ...]:
         """Return the withdrawals above the anchor that target a statement in the evidence.
 
         Only those by the target's author or by an administrator at the anchor are included, because the proof
         cannot show anyone else's authority.
         """
-        authors = {proof.statement.id: proof.statement.author for proof in (told.batch, *told.statements)}
+        authors = {
+            proof.statement.id: proof.statement.author for proof in (included.batch, *included.statements)
+        }
         found = []
         for statement in self.after:
             payload = statement.decode_payload()
@@ -278,7 +280,7 @@ class _Collector:
         for wanted in ids:
             place = self.chain.place_of(wanted)
             if place is None:
-                raise RowDamaged(f"place of statement {wanted.hex()}, which others on the chain name")
+                raise RowDamaged(f"index entry of statement {wanted.hex()}")
             yield place, self._statement(place)
 
     def _inputs(self, statements: Iterator[Statement]) -> Iterator[Mention]:

@@ -53,7 +53,7 @@ class FileStatus:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Batch:
+class _BatchStatus:
     id: bytes
     block_hash: bytes | None
     choice: BatchChoice
@@ -68,7 +68,7 @@ class FileStates:
     """Looks up the publication state of files by hash, with a cache of batches. Thread-safe."""
 
     def __init__(self) -> None:
-        self._batches: dict[Place, _Batch] = {}
+        self._batches: dict[Place, _BatchStatus] = {}
         self._lock = Lock()
 
     def status(
@@ -88,8 +88,8 @@ class FileStates:
         elif claims and not claims[0][0].withdrawn.isdisjoint((None, claims[0][1])):
             state = FileState.WITHDRAWN
         else:
-            standing = [batch.choice for batch, record in own if batch.withdrawn.isdisjoint((None, record))]
-            chosen = (item.publication for item in (*standing, *pending) if item.author == author)
+            valid = [batch.choice for batch, record in own if batch.withdrawn.isdisjoint((None, record))]
+            chosen = (item.publication for item in (*valid, *pending) if item.author == author)
             state = FileState(max(chosen, key=lambda item: item.openness))
         return FileStatus(state=state, author=author)
 
@@ -102,14 +102,14 @@ class FileStates:
         """Return the publication level of the batch at `place`, ignoring other batches with the same files."""
         return self._batch(chain, place).choice.publication
 
-    def _batch(self, chain: ChainReader, place: Place) -> _Batch:
+    def _batch(self, chain: ChainReader, place: Place) -> _BatchStatus:
         kept = self._batches.get(place)
         if kept is not None and kept.tip == chain.tip_hash():
             return kept
         block_hash = chain.block_hash(place.height)
         if kept is None or kept.block_hash != block_hash:
             statement_id, header = chain.header_at(place)
-            kept = _Batch(id=statement_id, block_hash=block_hash, choice=BatchChoice.of(chain, header))
+            kept = _BatchStatus(id=statement_id, block_hash=block_hash, choice=BatchChoice.of(chain, header))
         entry = StateView(chain.reader).stage(kept.id)
         is_withdrawn = entry is not None and entry.retracted_height > 0
         kept = replace(

@@ -60,7 +60,7 @@ class HeaderProver:
         if first > last:
             return ()
         with self._lock:
-            self._go_back(chain, state, last)
+            self._rewind(chain, state, last)
         found: list[tuple[SealedHeader, tuple[bytes, ...]]] = []
         roles: dict[tuple[bytes, bytes], EntryProof] = {}
         while state.height >= first:
@@ -81,7 +81,7 @@ class HeaderProver:
             for sealed, roots in found
         )
 
-    def _go_back(self, chain: ChainReader, state: PastState, height: int) -> None:
+    def _rewind(self, chain: ChainReader, state: PastState, height: int) -> None:
         """Rewind `state` from the tip to `height`, jumping to the nearest cached state above it if there is one."""
         tip, base = state.block, self._base
         if base is not None and chain.block_hash(base.height) != base.hash:

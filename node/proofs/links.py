@@ -231,9 +231,9 @@ class LinkProver:
         if self._kept is not None:
             base, mark = self._kept
             if mark.block.hash == step.block_hash and chain.block_hash(base.height) == base.hash:
-                _go_back(state, base.height, BLOCKS_BACK_MAX)
+                _rewind(state, base.height, BLOCKS_BACK_MAX)
                 state.jump(mark.on(state.changed))
-        _go_back(state, step.height, BLOCKS_BACK_MAX)
+        _rewind(state, step.height, BLOCKS_BACK_MAX)
         self._kept = tip, Mark(block=state.block, changed=state.changed)
         return state
 
@@ -246,7 +246,7 @@ class LinkProver:
             if step.key not in links:
                 is_old = step is not steps[-1]
                 state = PastState(chain) if is_old and state is last else state
-                _go_back(state, step.height, OLD_BLOCKS_BACK_MAX if is_old else BLOCKS_BACK_MAX)
+                _rewind(state, step.height, OLD_BLOCKS_BACK_MAX if is_old else BLOCKS_BACK_MAX)
                 links[step.key], is_new = _link(chain, step, state), is_new or is_old
             elif step.skipped and not step.is_signed(
                 _genesis(chain), {vote.author for vote in links[step.key].votes}
@@ -266,7 +266,7 @@ def _genesis(chain: ChainReader) -> Genesis:
     return Genesis.decode(chain.reader.get(Table.META, GENESIS_KEY) or b"")
 
 
-def _go_back(state: PastState, height: int, blocks_max: int) -> None:
+def _rewind(state: PastState, height: int, blocks_max: int) -> None:
     """Rewind `state` to `height`. Raises EvidenceUnavailable if that is too far or undo data is missing."""
     if state.height - height > blocks_max:
         raise EvidenceUnavailable(f"the state after block {height}")

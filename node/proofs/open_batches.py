@@ -59,12 +59,12 @@ class OpenBatch:
     around: dict[bool, Around] = field(default_factory=dict)
     """The shared parts of proof files for records not in `named`, keyed by whether a checkpoint chain was requested."""
     _tree: Tree | None = None
-    _growing: Lock = field(default_factory=Lock, compare=False)
+    _tree_lock: Lock = field(default_factory=Lock, compare=False)
 
     @property
     def tree(self) -> Tree:
         """The Merkle tree over the records. It is computed on first use, while other threads wait."""
-        with self._growing:
+        with self._tree_lock:
             if self._tree is None:
                 self._tree = self.records.tree()
             return self._tree
@@ -91,7 +91,7 @@ class OpenBatches:
 
     def open(self, chain: ChainReader, place: Place) -> OpenBatch | None:
         """Return the batch at a place of the active chain; None when there is none, or its records were pruned."""
-        tip, kept = chain.tip_hash(), self._asked(place)
+        tip, kept = chain.tip_hash(), self._cached(place)
         if kept is not None and kept.tip == tip:
             return kept
         opened = _open(chain, place, tip, kept)
@@ -101,10 +101,10 @@ class OpenBatches:
 
     def at_hand(self, chain: ChainReader, place: Place) -> OpenBatch | None:
         """Return the batch at `place` only if it is already cached for the current tip, otherwise None."""
-        kept = self._asked(place)
+        kept = self._cached(place)
         return kept if kept is not None and kept.tip == chain.tip_hash() else None
 
-    def _asked(self, place: Place) -> OpenBatch | None:
+    def _cached(self, place: Place) -> OpenBatch | None:
         with self._lock:
             kept = self._kept.pop(place, None)
             if kept is not None:

@@ -62,14 +62,14 @@ class Mark:
 
 
 @dataclass(frozen=True, slots=True)
-class _Place:
+class _RawHeader:
     """A block passed while rewinding. Its header stays encoded, because there may be hundreds of thousands."""
 
     block_hash: bytes
     sealed: bytes
 
     @classmethod
-    def of(cls, chain: ChainReader, block_hash: bytes) -> _Place:
+    def of(cls, chain: ChainReader, block_hash: bytes) -> _RawHeader:
         found = next(chain.sealed_rows((block_hash,)), None)
         if found is None:
             raise StoreDamaged(block_hash, "header")
@@ -94,7 +94,7 @@ class PastState:
         self._root_only = frozenset(TREES.values()) - whole
         self.changed: dict[tuple[Bucket, bytes], bytes | None] = {}
         """The tracked entries in which this state differs from the tip's."""
-        self._at = _Place.of(chain, chain.tip_hash())
+        self._at = _RawHeader.of(chain, chain.tip_hash())
 
     @property
     def block(self) -> SealedHeader:
@@ -123,11 +123,11 @@ class PastState:
                     self.changed[Bucket(name), key] = old
         except (ValueError, TypeError, msgpack.UnpackException) as error:
             raise StoreDamaged(self._at.block_hash, "undo data", str(error)) from error
-        self._at = _Place.of(self._chain, self._at.previous)
+        self._at = _RawHeader.of(self._chain, self._at.previous)
 
     def jump(self, mark: Mark) -> None:
         """Move directly to a saved state, which must be relative to the same tip."""
-        self._at, self.changed = _Place(mark.block.hash, mark.block.encode()), dict(mark.changed)
+        self._at, self.changed = _RawHeader(mark.block.hash, mark.block.encode()), dict(mark.changed)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
         """Return the value under `key`. Raises ValueError for an entry that this state does not track."""
@@ -137,9 +137,7 @@ class PastState:
             or bucket is Bucket.HISTORY
             or (bucket in self._root_only and key == ROOT_KEY)
         ):
-            raise ValueError(
-                f"{bucket}/{key.hex()}: expected an entry that is kept track of, or the root of a tree"
-            )
+            raise ValueError(f"this past state does not track {bucket}/{key.hex()}")
         return Altered(self._chain.reader, self.changed).get(bucket, key)
 
 

@@ -34,14 +34,14 @@ class ProofFiles:
         opened = self._batches.open(chain, place.place)
         if opened is None or place.record >= len(opened.records):
             raise EvidenceUnavailable(f"a record at {place}")
-        made = self._put_together(chain, opened, place.record, linked=linked)
-        if made is not None:
-            return made
-        found, lasts = self._links.newest(chain, place.height) if linked else (None, True)
+        assembled = self._assemble(chain, opened, place.record, linked=linked)
+        if assembled is not None:
+            return assembled
+        found, is_cacheable = self._links.newest(chain, place.height) if linked else (None, True)
         evidence = (
             collect_evidence(chain, place) if found is None else collect_linked_evidence(chain, place, *found)
         )
-        if lasts and place.record not in opened.named:
+        if is_cacheable and place.record not in opened.named:
             opened.around[linked] = _around(evidence)
             self._batches.keep(place.place, opened)
         return evidence.encode()
@@ -49,11 +49,9 @@ class ProofFiles:
     def at_hand(self, chain: ChainReader, place: RecordPlace, *, linked: bool) -> bytes | None:
         """Return a record's proof file if it can be assembled from cached parts, otherwise None."""
         opened = self._batches.at_hand(chain, place.place)
-        return None if opened is None else self._put_together(chain, opened, place.record, linked=linked)
+        return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
 
-    def _put_together(
-        self, chain: ChainReader, opened: OpenBatch, index: int, *, linked: bool
-    ) -> bytes | None:
+    def _assemble(self, chain: ChainReader, opened: OpenBatch, index: int, *, linked: bool) -> bytes | None:
         """Assemble a proof file from cached parts. Return None if they are missing or do not apply to the record."""
         around = None if index in opened.named else opened.around.get(linked)
         if around is None:

@@ -29,11 +29,11 @@ REGISTRATIONS_MAX: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class _Batch:
+class _BatchFacts:
     """The revocation facts that all records of a batch share, and its withdrawals by record."""
 
     id: bytes
-    said: RevocationFacts
+    facts: RevocationFacts
     withdrawals: Mapping[int | None, tuple[Statement, ...]]
 
 
@@ -45,8 +45,8 @@ class Standings:
         self._chain = chain
         self._state = state
         self._mentions = Mentions(chain)
-        self._batches: dict[Place, _Batch | None] = {}
-        self._behind: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
+        self._batches: dict[Place, _BatchFacts | None] = {}
+        self._stage_facts: dict[tuple[tuple[bytes, ...], bytes], tuple[StageFact, ...]] = {}
 
     def of_pixels(self, pixel_hash: bytes) -> Outcome | None:
         """Evaluate all registrations of a pixel hash. Return None if there are none or the oldest was pruned."""
@@ -56,7 +56,7 @@ class Standings:
         for place in places:
             reasons, batch = self.of_record(place), self._batches[place.place]
             if reasons is not None and batch is not None:
-                author = author_label(batch.said.author, names.get(batch.said.author))
+                author = author_label(batch.facts.author, names.get(batch.facts.author))
                 found.append(Registration(reasons=reasons, author=author))
             elif not found:
                 break
@@ -81,7 +81,7 @@ class Standings:
         if batch is None:
             return None
         mine = retractions_of(batch.withdrawals.get(place.record, ()), batch.id, place.record)
-        return reasons_of(replace(batch.said, record_retractions=mine))
+        return reasons_of(replace(batch.facts, record_retractions=mine))
 
     def of_statement(self, statement: bytes, *, at_hand: Statement | None = None) -> tuple[Reason, ...]:
         """Return the reasons why a batch or stage is revoked. Other kinds of statement have none.
@@ -101,16 +101,16 @@ class Standings:
                 stages = self._stages(payload.inputs, statement)
         elif found is not None:
             stages = self._stages_of_batch(found)
-        return reasons_of_statement(self._said(statement, stages), stage_type)
+        return reasons_of_statement(self._facts(statement, stages), stage_type)
 
-    def _read_batch(self, place: Place) -> _Batch | None:
+    def _read_batch(self, place: Place) -> _BatchFacts | None:
         statement = self._chain.statement_at(place)
         if statement is None or statement.header.batch is None:
             return None
-        said = self._said(statement.id, self._stages_of_batch(statement))
-        return _Batch(statement.id, said, self._mentions.withdrawals(statement.id))
+        facts = self._facts(statement.id, self._stages_of_batch(statement))
+        return _BatchFacts(statement.id, facts, self._mentions.withdrawals(statement.id))
 
-    def _said(self, statement: bytes, stages: tuple[StageFact, ...]) -> RevocationFacts:
+    def _facts(self, statement: bytes, stages: tuple[StageFact, ...]) -> RevocationFacts:
         entry = self._state.stage(statement)
         if entry is None:
             raise RowDamaged(f"state of statement {statement.hex()}")
@@ -134,15 +134,15 @@ class Standings:
 
     def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
         """Return facts about the `named` stages, their transitive inputs and the measurements of `model`."""
-        if (named, model) not in self._behind:
+        if (named, model) not in self._stage_facts:
             found = self._inputs(named)
             entry = self._state.stage(model)
             if entry is not None:
                 own, others = self._mentions.measurements(model, entry.author)
                 found |= {item.id: item for _, item in (*own, *others)}
-            told = [*found.values(), *self._withdrawals_of(found)]
-            self._behind[named, model] = stage_facts(told, named, model)
-        return self._behind[named, model]
+            related = [*found.values(), *self._withdrawals_of(found)]
+            self._stage_facts[named, model] = stage_facts(related, named, model)
+        return self._stage_facts[named, model]
 
     def _inputs(self, named: Iterable[bytes]) -> dict[bytes, Statement]:
         found: dict[bytes, Statement] = {}
@@ -166,5 +166,5 @@ class Standings:
         """Return a statement that is known to be on the chain, or None if its payload was pruned."""
         place = self._chain.place_of(statement)
         if place is None:
-            raise RowDamaged(f"place of statement {statement.hex()}, which others on the chain name")
+            raise RowDamaged(f"index entry of statement {statement.hex()}")
         return self._chain.statement_at(place)

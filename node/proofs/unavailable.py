@@ -14,4 +14,4 @@ class EvidenceUnavailable(Exception):
 
     def diagnostics(self) -> str:
         """Return `code: message` on one line."""
-        return f"{self.code}: expected {self.what} in this node's store, got nothing; ask a node that keeps all bodies"
+        return f"{self.code}: this node does not have {self.what}; ask a node that keeps all bodies"

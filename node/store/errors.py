@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import ClassVar
+from typing import ClassVar, Final
+
+INTACT: Final = "intact data"
+"""The `expected` value of a damage error whose `got` is a description of the fault, not a stored value."""
+
+
+def describe_damage(place: str, expected: object, got: object) -> str:
+    """Return the sentence with which every error about damaged data begins."""
+    detail = got if expected == INTACT else f"found {got} instead of {expected}"
+    return f"{place} is damaged: {detail}"
 
 
 class StoreError(Exception):
@@ -47,7 +56,7 @@ class StoreCorrupt(StoreError):
 
     def __init__(self, path: Path, *, expected: str, got: str) -> None:
         super().__init__(
-            f"{path}: expected {expected}, got {got}; restore a backup, or remove the folder and sync again"
+            f"{describe_damage(str(path), expected, got)}; restore a backup, or remove the folder and sync again"
         )
 
 
@@ -69,8 +78,9 @@ class StoreSchema(StoreError):
         if got is not None and got > expected:
             remedy = "install the newer facechain that wrote it"
         elif got is not None and got >= oldest:
-            remedy = "start the node: it brings the store to this schema"
+            remedy = "start the node: it migrates the store"
         else:
             remedy = "remove the folder and sync again"
-        found = "none" if got is None else str(got)
-        super().__init__(f"{path}: expected store schema {expected}, got {found}; {remedy}")
+        super().__init__(
+            f"{path} has store schema {'none' if got is None else got}, but {expected} is needed; {remedy}"
+        )

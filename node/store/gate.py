@@ -53,7 +53,7 @@ class Gate:
         me = get_ident()
         with self._condition:
             if self._writer == me:
-                raise StoreMisuse("transact: expected no transaction in this thread, got a nested one")
+                raise StoreMisuse("transactions cannot be nested")
             self._refuse_own_read("transact")
             while self._writer is not None:
                 self._condition.wait()
@@ -85,7 +85,7 @@ class Gate:
             if self._closed:
                 return False
             if self._writer == me:
-                raise StoreMisuse("close: expected no transaction in this thread, got one that is running")
+                raise StoreMisuse("cannot close the store while this thread's transaction is running")
             self._refuse_own_read("close")
             if not self._condition.wait_for(lambda: self._writer is None, self._drain_seconds):
                 raise StoreBusy(
@@ -98,13 +98,12 @@ class Gate:
     def _drain(self) -> None:
         if not self._condition.wait_for(lambda: not self._readers, self._drain_seconds):
             raise StoreBusy(
-                f"expected open reads to end within {self._drain_seconds:g} s, "
-                f"got {self._readers.total()} still open; keep reads short and try again"
+                f"{self._readers.total()} read(s) still open after {self._drain_seconds:g} s; try again"
             )
 
     def _refuse_own_read(self, what: str) -> None:
         if get_ident() in self._readers:
-            raise StoreMisuse(f"{what}: expected no open read in this thread, got one; leave it first")
+            raise StoreMisuse(f"cannot {what} while this thread has an open read; end the read first")
 
     def _check_open(self) -> None:
         if self._closed:

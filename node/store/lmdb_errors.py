@@ -10,7 +10,7 @@ from typing import Final
 
 import lmdb
 
-from .errors import StoreBusy, StoreCorrupt, StoreError, StoreFull
+from .errors import INTACT, StoreBusy, StoreCorrupt, StoreError, StoreFull
 from .lmdb_file import DATA_NAME
 
 ROOM_BYTES_MIN: Final = 16 << 20
@@ -29,7 +29,7 @@ _DAMAGE: Final = (
 def store_error(error: lmdb.Error, folder: Path) -> StoreError:
     """Return the store's error for an LMDB failure on the environment in `folder`."""
     if isinstance(error, _DAMAGE):
-        return StoreCorrupt(folder / DATA_NAME, expected="a sound LMDB data file", got=_text(error))
+        return StoreCorrupt(folder / DATA_NAME, expected=INTACT, got=_text(error))
     if isinstance(error, lmdb.ReadersFullError):
         return StoreBusy("too many reads are open at once; keep reads short and try again")
     if error.code == errno.EAGAIN:
@@ -43,8 +43,7 @@ def store_error(error: lmdb.Error, folder: Path) -> StoreError:
         return StoreError(f"{folder}: an earlier write failed half way ({_text(error)}); restart the node")
     if error.code in _FULL or (error.code == errno.EIO and not _has_room(folder)):
         return StoreFull(
-            f"{folder}: expected room for the transaction, got {_text(error)}; "
-            "free disk space (or raise the quota) and try again"
+            f"cannot write to {folder}: {_text(error)}; free disk space (or raise the quota) and try again"
         )
     return StoreError(f"{folder}: {_text(error)}; check the disk and the folder's permissions")
 

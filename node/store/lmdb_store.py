@@ -72,7 +72,7 @@ class LmdbStore:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise StoreError(f"{folder}: expected a folder that can be made, got {error.strerror}") from error
+            raise StoreError(f"cannot create the folder {folder}: {error.strerror}") from error
         with ExitStack() as undo:
             lock = undo.enter_context(InstanceLock.acquire(folder))
             try:
@@ -82,7 +82,7 @@ class LmdbStore:
             except lmdb.Error as error:
                 raise store_error(error, folder) from error
             except OSError as error:
-                raise StoreError(f"{folder}: expected a readable store, got {error.strerror}") from error
+                raise StoreError(f"cannot read the store in {folder}: {error.strerror}") from error
             store = cls(folder=folder, environment=environment, databases=databases, lock=lock)
             store._migrate()
             undo.pop_all()
@@ -163,7 +163,7 @@ class LmdbStore:
         """Enlarge the memory map, after waiting for this process's open reads to end."""
         now = self.map_bytes
         if now >= MAP_BYTES_MAX:
-            raise StoreFull(f"{self._folder}: expected at most {MAP_BYTES_MAX} bytes of store; prune it")
+            raise StoreFull(f"{self._folder} has reached its limit of {MAP_BYTES_MAX} bytes; prune it")
         step = max(min(now, MAP_STEP_BYTES_MAX), written_bytes)
         with self._gate.alone():
             try:
@@ -191,9 +191,9 @@ def _databases(folder: Path, environment: lmdb.Environment) -> dict[str, lmdb._D
     is_new = environment.stat()["entries"] == 0
     with environment.begin(write=True) as transaction:
         meta = environment.open_db(Table.META.encode(), txn=transaction)
-        ours = SCHEMA_VERSION.to_bytes(_SCHEMA_BYTES, "big")
+        current = SCHEMA_VERSION.to_bytes(_SCHEMA_BYTES, "big")
         if is_new:
-            transaction.put(SCHEMA_KEY, ours, db=meta)
+            transaction.put(SCHEMA_KEY, current, db=meta)
         found = transaction.get(SCHEMA_KEY, db=meta)
         got = None if found is None else int.from_bytes(found, "big")
         if got is None or not OLDEST_SCHEMA <= got <= SCHEMA_VERSION:

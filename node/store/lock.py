@@ -35,9 +35,7 @@ class InstanceLock:
         try:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
-            raise StoreError(
-                f"{path}: expected a lock file that can be written, got {error.strerror}"
-            ) from error
+            raise StoreError(f"cannot write the lock file {path}: {error.strerror}") from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
@@ -45,9 +43,7 @@ class InstanceLock:
             os.close(descriptor)
             if error.errno in _HELD_ELSEWHERE:
                 raise StoreLocked(folder, holder=holder) from error
-            raise StoreError(
-                f"{path}: expected a file system with flock, got {error.strerror}; use a local disk"
-            ) from error
+            raise StoreError(f"cannot lock {path}: {error.strerror}; use a local disk") from error
         os.ftruncate(descriptor, 0)
         os.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
         return cls(descriptor)

@@ -121,28 +121,28 @@ _NAMES: Final = frozenset(BUCKETS)
 def check_bucket(bucket: str) -> None:
     """Raise StoreMisuse for an unknown bucket name."""
     if bucket not in _NAMES:
-        raise StoreMisuse(f"bucket: expected a name in schema.BUCKETS, got {bucket!r}")
+        raise StoreMisuse(f"the store has no bucket {bucket!r}")
 
 
 def check_key(key: bytes) -> None:
     """Refuse an empty or over-long key (StoreMisuse)."""
     if not 0 < len(key) <= KEY_BYTES_MAX:
-        raise StoreMisuse(f"key: expected 1 to {KEY_BYTES_MAX} bytes, got {len(key)}")
+        raise StoreMisuse(f"a key must have 1 to {KEY_BYTES_MAX} bytes, not {len(key)}")
 
 
 def check_value(value: bytes) -> None:
     """Refuse an over-long value (StoreMisuse)."""
     if len(value) > VALUE_BYTES_MAX:
-        raise StoreMisuse(f"value: expected at most {VALUE_BYTES_MAX} bytes, got {len(value)}")
+        raise StoreMisuse(f"a value may have at most {VALUE_BYTES_MAX} bytes, not {len(value)}")
 
 
 def check_bounds(start: bytes, stop: bytes | None, limit: int | None) -> None:
     """Raise StoreMisuse if a scan bound is longer than a key can be, or if the limit is negative."""
     for name, bound in (("start", start), ("stop", stop)):
         if bound is not None and len(bound) > KEY_BYTES_MAX:
-            raise StoreMisuse(f"scan {name}: expected at most {KEY_BYTES_MAX} bytes, got {len(bound)}")
+            raise StoreMisuse(f"scan {name} may have at most {KEY_BYTES_MAX} bytes, not {len(bound)}")
     if limit is not None and limit < 0:
-        raise StoreMisuse(f"scan limit: expected 0 or more, got {limit}")
+        raise StoreMisuse(f"scan limit must be 0 or more, not {limit}")
 
 
 def height_key(height: int) -> bytes:

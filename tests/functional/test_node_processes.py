@@ -173,7 +173,8 @@ def test_a_damaged_store_is_exit_2_and_the_advice_works(network: NetworkRecord) 
     done = run_command(*NodeProcess(node.data_dir, network.genesis_file).arguments)
     assert done.returncode == 2
     line = error_line(done)
-    assert "active chain at height 1: expected the block's hash" in line
+    assert "active chain at height 1 is damaged: found " in line
+    assert "instead of the block's hash" in line
     assert "facechain db reindex" in line
     assert run_command("db", "verify", "--data-dir", str(node.data_dir)).returncode == 2
     assert run_command("db", "reindex", "--data-dir", str(node.data_dir)).returncode == 0

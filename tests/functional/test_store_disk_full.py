@@ -52,7 +52,7 @@ def test_store_disk_full(tmp_path: Path, limit_bytes: int) -> None:
     *errors, between, after = run(tmp_path, limit_bytes)
     assert len(errors) == 3
     for line in errors:
-        assert line.startswith(f"store-full: {tmp_path}: expected room for the transaction, got ")
+        assert line.startswith(f"store-full: cannot write to {tmp_path}: ")
         assert "free disk space" in line
     assert between == "[b'kept']"
     assert after == "[b'big', b'kept', b'small']"

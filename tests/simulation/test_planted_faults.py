@@ -139,7 +139,7 @@ PLANTED: Final = (
     Planted(
         name="promises-are-not-written",
         where=DurableMempool,
-        what="_protect",
+        what="_persist",
         by=acknowledge_only,
         told="lost the acknowledged statement",
     ),

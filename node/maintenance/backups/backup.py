@@ -14,6 +14,7 @@ from pathlib import Path
 from ....media.files.writing import sync_folder
 from ...blocks.index import TIP_KEY
 from ...settings.data_dir import DataDir
+from ...store.errors import INTACT
 from ...store.lmdb_file import DATA_NAME, find_damage
 from ...store.schema import Table, height_key
 from ..damage import MaintenanceRefused, StoreDamage
@@ -81,7 +82,7 @@ def back_up(layout: DataDir, out: Path, progress: Progress = silent) -> Backup:
 def check_copy(copy: DataDir) -> Backup:
     """Check a copied store's pages and tip, and return a summary. Raises StoreDamage."""
     if problem := find_damage(copy.store):
-        raise StoreDamage(str(copy.store / DATA_NAME), expected="undamaged pages", got=problem)
+        raise StoreDamage(str(copy.store / DATA_NAME), expected=INTACT, got=problem)
     with ReadOnlyStore.open(copy.store) as store, store.read() as reader:
         tip = reader.get(Table.META, TIP_KEY) or b""
         height = reader.count(Table.ACTIVE) - 1

@@ -30,9 +30,7 @@ def bring_up_to_date(store: Store) -> None:
     with store.read() as reader:
         found = int.from_bytes(reader.get(Table.META, SCHEMA_KEY) or b"", "big")
     for version in range(found, SCHEMA_VERSION):
-        _log.warning(
-            "the store has schema %d: bringing it to %d; this may take minutes", version, version + 1
-        )
+        _log.warning("migrating the store from schema %d to %d; this may take minutes", version, version + 1)
         MIGRATIONS[version](store)
         _log.warning("the store has schema %d now", version + 1)
     with store.read() as reader:

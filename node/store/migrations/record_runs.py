@@ -45,7 +45,7 @@ def build_runs(store: Store) -> None:
     """Build the sorted runs and their directory, then set the schema version to 2. Raises StoreError."""
     _begin(store)
     with store.read() as reader:
-        leaves = _leaves(reader)
+        leaves = _block_runs(reader)
     directory = directory_of(leaves)
     live = [Run.decode(key, value) for key, value in directory if key.startswith(LIVE)]
     total, done = sum(run.rows for run in live), 0
@@ -56,7 +56,7 @@ def build_runs(store: Store) -> None:
         _log.info("record index: %d of %d records", done, total)
     for rows in _steps(directory):
         store.transact(lambda writer, rows=rows: writer.put_many(Table.RUNS, rows))  # type: ignore[misc]
-    store.transact(_declare)
+    store.transact(_finish)
 
 
 def remove_retired(store: Store) -> None:
@@ -77,7 +77,7 @@ def _begin(store: Store) -> None:
         store.transact(lambda writer: writer.put(Table.RUNS, MARK, tip))
 
 
-def _declare(writer: Writer) -> None:
+def _finish(writer: Writer) -> None:
     writer.delete(Table.RUNS, MARK)
     writer.put(Table.META, SCHEMA_KEY, _SCHEMA_2)
 
@@ -93,7 +93,7 @@ def _empty(store: Store, table: Table) -> None:
         pass
 
 
-def _leaves(reader: Reader) -> list[Run]:
+def _block_runs(reader: Reader) -> list[Run]:
     """Return a level-0 run for each block with records. Raises RunsDamaged if the two old tables disagree."""
     pixels, files = (_counts(reader, source) for source in _SOURCES.values())
     if not np.array_equal(pixels, files):
@@ -119,7 +119,7 @@ def _old_rows(reader: Reader, source: Table) -> Iterator[Rows]:
     for step in _steps(reader.scan(source)):
         text = b"".join(key for key, _ in step)
         if len(text) != len(step) * ROW_BYTES:
-            raise _damaged(source, f"keys of {ROW_BYTES} bytes", "others")
+            raise _damaged(source, f"keys of {ROW_BYTES} bytes", "other keys")
         yield np.frombuffer(text, np.uint8).reshape(-1, ROW_BYTES)
 
 

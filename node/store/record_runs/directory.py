@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from ....consensus import record_runs as rules
-from ..errors import StoreError
+from ..errors import StoreError, describe_damage
 from ..port import Reader, Writer
 from ..schema import Table, height_key, prefix_stop
 
@@ -40,7 +40,7 @@ class RunsDamaged(StoreError):
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
         super().__init__(
-            f"{place}: expected {expected}, got {got}; restore a backup, or run 'facechain db reindex'"
+            f"{describe_damage(place, expected, got)}; restore a backup, or run 'facechain db reindex'"
         )
 
 

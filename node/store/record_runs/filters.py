@@ -63,7 +63,7 @@ class RunFilter:
 
 
 @dataclass(frozen=True, slots=True)
-class _Present:
+class _TableFilters:
     """The cached list of one table's filters, valid for one tip and chunk count."""
 
     tip_hash: bytes
@@ -79,16 +79,16 @@ class RunFilters:
         """`bytes_max` limits the filters' total memory, and 0 disables them."""
         self._bytes_max = bytes_max
         self._lock = Lock()
-        self._making = Lock()
+        self._building = Lock()
         self._kept: dict[tuple[Table, int, bytes], RunFilter] = {}
         """Filters by table, first height and last block hash of the run. That hash identifies all the run's records."""
-        self._present: dict[Table, _Present] = {}
+        self._present: dict[Table, _TableFilters] = {}
 
     def runs_with(self, reader: Reader, table: Table, digest: bytes, *, tip_hash: bytes) -> list[Run]:
         """Return the runs that may contain `digest`, oldest first. Raises RunsDamaged as `whole_runs` does."""
         words = _FIRST_WORDS.unpack_from(digest)
         possible, without_bits = list[Run](), list[RunFilter]()
-        for known in self._at(reader, table, tip_hash).filters:
+        for known in self._filters_at(reader, table, tip_hash).filters:
             if not known.bits:
                 without_bits.append(known)
             elif not known.may_have(words):
@@ -100,7 +100,7 @@ class RunFilters:
 
     def _read_one(self, without_bits: Sequence[RunFilter], reader: Reader, table: Table) -> None:
         """Build the first missing filter that fits the memory limit, unless another thread is building one."""
-        if self._making.acquire(blocking=False):
+        if self._building.acquire(blocking=False):
             try:
                 with self._lock:
                     room = self._bytes_max - sum(len(kept.bits) for kept in self._kept.values())
@@ -108,9 +108,9 @@ class RunFilters:
                 if (known := next(fitting, None)) is not None:
                     known.read(reader, table)
             finally:
-                self._making.release()
+                self._building.release()
 
-    def _at(self, reader: Reader, table: Table, tip_hash: bytes) -> _Present:
+    def _filters_at(self, reader: Reader, table: Table, tip_hash: bytes) -> _TableFilters:
         present = self._present.get(table)
         if present and present.tip_hash == tip_hash and present.chunks == reader.count(table):
             return present
@@ -120,6 +120,6 @@ class RunFilters:
             known = [self._kept.get(name) or RunFilter(run) for name, run in zip(names, runs, strict=True)]
             others = {name: kept for name, kept in self._kept.items() if name[0] != table}
             self._kept = {**others, **dict(zip(names, known, strict=True))}
-        found = _Present(tip_hash, reader.count(table), known)
+        found = _TableFilters(tip_hash, reader.count(table), known)
         self._present[table] = found
         return found

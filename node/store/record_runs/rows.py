@@ -55,17 +55,17 @@ def order_of(rows: Rows) -> NDArray[np.intp]:
         tied[:-1] |= same
         places = np.flatnonzero(tied)
         among = order[places]
-        order[places] = among[np.argsort(_texts(rows[among]), kind="stable")]
+        order[places] = among[np.argsort(_as_strings(rows[among]), kind="stable")]
     return order
 
 
 def is_ascending(rows: Rows) -> bool:
     """Return whether the rows are in strictly ascending order."""
-    texts = _texts(rows)
+    texts = _as_strings(rows)
     return bool((texts[1:] > texts[:-1]).all())
 
 
-def _texts(rows: Rows) -> NDArray[np.bytes_]:
+def _as_strings(rows: Rows) -> NDArray[np.bytes_]:
     """View each row as a fixed-length byte string, which numpy compares bytewise."""
     return np.ascontiguousarray(rows).view(f"S{ROW_BYTES}").ravel()
 

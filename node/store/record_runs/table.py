@@ -185,7 +185,7 @@ def pixel_hashes_from(reader: Reader, whole: Run, part: RunShape, start: bytes, 
     missing, prefix = count, height_key(whole.first)
     for key, value in reader.scan(Table.PIXEL_RUNS, start=prefix + start, stop=prefix_stop(prefix)):
         if len(value) % ROW_BYTES or key[8:] != value[-ROW_BYTES:]:
-            raise _miscounted(Table.PIXEL_RUNS, whole, "a chunk that is not the one of its key")
+            raise _miscounted(Table.PIXEL_RUNS, whole, "a chunk under the wrong key")
         at = 0
         if not found:
             places = range(0, len(value), ROW_BYTES)
@@ -217,7 +217,7 @@ def _find_in(reader: Reader, table: Table, run: Run, digest: bytes, limit: int) 
         key, value = found
         count = len(value) // ROW_BYTES
         if len(value) % ROW_BYTES or key[8:] != value[-ROW_BYTES:]:
-            raise _miscounted(table, run, "a chunk that is not the one of its key")
+            raise _miscounted(table, run, "a chunk under the wrong key")
         low = bisect_left(
             range(count), digest, key=lambda at: value[at * ROW_BYTES : at * ROW_BYTES + HASH_BYTES]
         )

@@ -117,7 +117,7 @@ class StoredRuns:
     def root(self, run: Run) -> bytes:
         """See `RunSource.root`; raises MissingNode while a block of the run is not in the store."""
         if self._reader.get(Table.ACTIVE, height_key(run.last)) is None:
-            raise MissingNode(f"record index: expected the {run} in the store, got a chain that ends below")
+            raise MissingNode(f"record index: the stored chain ends below the {run}")
         return self._trees.tree(self._reader, run).root
 
 
@@ -141,4 +141,4 @@ def _containing(reader: Reader, run: Run) -> StoredRun:
     for whole in live_runs(reader):
         if whole.first <= run.first and run.last <= whole.last:
             return whole
-    raise RunsDamaged("record index", expected=f"a run that has the {run}", got="none")
+    raise RunsDamaged("record index", expected=f"the {run}", got="nothing")

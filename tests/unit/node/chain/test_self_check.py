@@ -93,21 +93,24 @@ def first_key(table: str) -> Damage:
 
 
 DAMAGES: dict[str, tuple[Damage, str]] = {
-    "row of block 0 lost": (drop(Table.ACTIVE, row(0)), "height 0: expected block 0"),
-    "row of block 0 names another": (put(Table.ACTIVE, row(0), block(1)), "height 0: expected block 0"),
-    "row in the middle lost": (drop(Table.ACTIVE, row(4)), "height 4: expected the block's hash"),
-    "last row lost": (drop(Table.ACTIVE, row(8)), "meta 'tip': expected"),
-    "row too many": (put(Table.ACTIVE, row(9), block(8)), "height 9: expected a child of block"),
-    "row names a side block": (put(Table.ACTIVE, row(5), side), "height 6: expected a child of block"),
-    "row names nothing": (put(Table.ACTIVE, row(5), name(b"")), "height 5: expected the block's hash"),
-    "row names an unknown block": (put(Table.ACTIVE, row(5), name(bytes(32))), "expected the header of this"),
-    "row above a gap": (put(Table.ACTIVE, row(11), block(8)), "height 9: expected the block's hash"),
+    "row of block 0 lost": (drop(Table.ACTIVE, row(0)), "height 0 .* instead of block 0"),
+    "row of block 0 names another": (put(Table.ACTIVE, row(0), block(1)), "height 0 .* instead of block 0"),
+    "row in the middle lost": (drop(Table.ACTIVE, row(4)), "height 4 .* instead of the block's hash"),
+    "last row lost": (drop(Table.ACTIVE, row(8)), "meta 'tip' is damaged"),
+    "row too many": (put(Table.ACTIVE, row(9), block(8)), "height 9 .* instead of a child of block"),
+    "row names a side block": (put(Table.ACTIVE, row(5), side), "height 6 .* instead of a child of block"),
+    "row names nothing": (put(Table.ACTIVE, row(5), name(b"")), "height 5 .* instead of the block's hash"),
+    "row names an unknown block": (put(Table.ACTIVE, row(5), name(bytes(32))), "instead of a signed header"),
+    "row above a gap": (put(Table.ACTIVE, row(11), block(8)), "height 9 .* instead of the block's hash"),
     "header of block 0 lost": (
         lambda rows, stored: drop(Table.HEADERS, lambda _: stored.builder.genesis_block.hash)(rows, stored),
-        "expected the header of this hash",
+        "instead of a signed header with this hash",
     ),
-    "header lost": (drop(Table.HEADERS, block(3)), "expected the header of this hash.* got nothing"),
-    "bit of a header flipped": (flip(Table.HEADERS, block(3), 100), "expected the header of this hash"),
+    "header lost": (drop(Table.HEADERS, block(3)), "found nothing instead of a signed header with this hash"),
+    "bit of a header flipped": (
+        flip(Table.HEADERS, block(3), 100),
+        "instead of a signed header with this hash",
+    ),
     "active header without body flag": (flip(Table.HEADERS, block(3), -1), "and flags 06"),
     "active header marked refused": (
         lambda rows, stored: rows[Table.HEADERS].update(
@@ -120,50 +123,71 @@ DAMAGES: dict[str, tuple[Damage, str]] = {
     ),
     "header cut short": (
         put(Table.HEADERS, block(3), name(b"\x00" * 200)),
-        "expected the header of this hash",
+        "instead of a signed header with this hash",
     ),
-    "bit of a side header flipped": (flip(Table.HEADERS, side, 100), "expected the header of this hash"),
+    "bit of a side header flipped": (
+        flip(Table.HEADERS, side, 100),
+        "instead of a signed header with this hash",
+    ),
     "side header with unknown flags": (flip(Table.HEADERS, side, -1), "and flags 06"),
-    "tip lost": (drop(Table.META, name(TIP_KEY)), "meta 'tip': expected .* got nothing"),
-    "tip of before": (put(Table.META, name(TIP_KEY), block(7)), "meta 'tip': expected"),
-    "network id lost": (drop(Table.META, name(NETWORK_KEY)), "meta 'network': expected .* got nothing"),
-    "genesis lost": (drop(Table.META, name(GENESIS_KEY)), "meta 'genesis': expected what was written"),
+    "tip lost": (drop(Table.META, name(TIP_KEY)), "meta 'tip' is damaged: found nothing"),
+    "tip of before": (put(Table.META, name(TIP_KEY), block(7)), "meta 'tip' is damaged"),
+    "network id lost": (drop(Table.META, name(NETWORK_KEY)), "meta 'network' is damaged: found nothing"),
+    "genesis lost": (drop(Table.META, name(GENESIS_KEY)), "meta 'genesis' is damaged: (?!found)"),
     "genesis of another network": (
         put(Table.META, name(GENESIS_KEY), lambda _: make_genesis(name="other").encode()),
-        "meta 'genesis': expected network",
+        "meta 'genesis' .* instead of network",
     ),
     "checkpoint too short": (
         put(Table.META, name(CHECKPOINT_KEY), name(b"\x01")),
-        "'checkpoint': expected a",
+        "'checkpoint' .* instead of a",
     ),
-    "checkpoint above the tip": (put(Table.META, name(CHECKPOINT_KEY), row(9)), "'checkpoint': expected a"),
-    "checkpoint forgotten": (drop(Table.META, name(CHECKPOINT_KEY)), "in force: .* height 0 remembered"),
+    "checkpoint above the tip": (
+        put(Table.META, name(CHECKPOINT_KEY), row(9)),
+        "'checkpoint' .* instead of a",
+    ),
+    "checkpoint forgotten": (
+        drop(Table.META, name(CHECKPOINT_KEY)),
+        "in force is damaged: .* with a checkpoint at 0",
+    ),
     "pruned above the tip": (
         put(Table.META, name(PRUNED_KEY), row(9)),
-        "'pruned': expected a height up to 8",
+        "'pruned' .* instead of a height up to 8",
     ),
     "pruned without what stays": (
         put(Table.META, name(PRUNED_KEY), row(3)),
-        "table 'pruned': expected 2 rows",
+        "table 'pruned' .* instead of 2 rows",
     ),
-    "base above the tip": (put(Table.META, name(BASE_KEY), row(9)), "meta 'base': expected a height up to 8"),
-    "base below undo data": (put(Table.META, name(BASE_KEY), row(3)), "table 'undo': expected 5 rows, got 9"),
-    "undo data of the tip lost": (drop(Table.UNDO, block(8)), "table 'undo': expected 9 rows, got 8"),
+    "base above the tip": (
+        put(Table.META, name(BASE_KEY), row(9)),
+        "meta 'base' .* instead of a height up to 8",
+    ),
+    "base below undo data": (
+        put(Table.META, name(BASE_KEY), row(3)),
+        "table 'undo' is damaged: found 9 instead of 5 rows",
+    ),
+    "undo data of the tip lost": (
+        drop(Table.UNDO, block(8)),
+        "table 'undo' is damaged: found 8 instead of 9 rows",
+    ),
     "undo data misplaced": (
         lambda rows, stored: rows[Table.UNDO].update(
             {bytes(32): rows[Table.UNDO].pop(stored.active[7].hash)}
         ),
-        "undo data of block .* at height 8: expected it",
+        "undo data of block .* at height 8 is damaged: found nothing",
     ),
     "undo data garbled": (put(Table.UNDO, block(7), name(b"\xc1")), "undo data of block .* at height 7"),
-    "body of the tip lost": (drop(Table.BODIES, block(8)), "body of block .* at height 8: expected it"),
+    "body of the tip lost": (
+        drop(Table.BODIES, block(8)),
+        "body of block .* at height 8 is damaged: found nothing",
+    ),
     "body of an earlier block lost": (drop(Table.BODIES, block(2)), "body of block .* at height 2"),
-    "body garbled": (put(Table.BODIES, block(8), name(b"\xc1")), "height 8: expected what was written"),
+    "body garbled": (put(Table.BODIES, block(8), name(b"\xc1")), "height 8 is damaged: (?!found)"),
     "body of another block": (
         lambda rows, stored: rows[Table.BODIES].update(
             {stored.active[7].hash: rows[Table.BODIES][stored.active[6].hash]}
         ),
-        "height 8: expected body root",
+        "height 8 .* instead of body root",
     ),
     "roles lost": (first_key(Bucket.ROLES_TREE), "state at height 8"),
     "sequences lost": (first_key(Bucket.SEQUENCES_TREE), "state at height 8"),
@@ -199,7 +223,7 @@ def test_what_is_remembered_of_a_checkpoint_must_be_of_this_chain(whole: tuple[P
     )
     for wrong in (height_key(1) + stored.active[1].hash, height_key(77) + stored.active[0].hash):
         rows[Bucket.PARAMETERS][key] = wrong
-        with pytest.raises(StoreUnsound, match="checkpoint in force: expected block"):
+        with pytest.raises(StoreUnsound, match=r"checkpoint in force .* instead of block"):
             opened(rows, stored)
 
 
@@ -257,7 +281,7 @@ def test_pruned_store_is_checked_by_what_was_kept(whole: tuple[Path, StoredChain
     chain = opened(rows, stored)
     assert chain.pruned_below > 1
     assert chain.tree.tip.hash == stored.active[-1].hash
-    for value, message in ((b"\xc1", "height 2: expected what was written"), (b"\x90", "height 2")):
+    for value, message in ((b"\xc1", "height 2 is damaged: (?!found)"), (b"\x90", "height 2")):
         rows[Table.PRUNED][block(2)(stored)] = value
         with pytest.raises(StoreUnsound, match=message):
             opened(rows, stored)

@@ -216,5 +216,5 @@ def test_what_is_done_at_once_may_not_wait() -> None:
     async def change() -> None:
         await asyncio.sleep(0)
 
-    with pytest.raises(RuntimeError, match="waits for nothing"):
+    with pytest.raises(RuntimeError, match="needs an event loop"):
         at_once(change())

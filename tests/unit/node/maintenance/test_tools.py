@@ -328,7 +328,7 @@ def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused
 ) -> None:
     file, other = tmp_path / "chain.snapshot", tmp_path / "other"
     done = export_snapshot(folder, file)
-    with pytest.raises(MaintenanceRefused, match="expected block"):
+    with pytest.raises(MaintenanceRefused, match="the snapshot ends at block"):
         import_snapshot(other, file, expected=bytes(32))
     with pytest.raises(MaintenanceRefused, match="the snapshot is of network"):
         import_snapshot(other, file, expected=done.block_hash, network=bytes(32))
@@ -339,14 +339,14 @@ def test_a_snapshot_of_another_block_or_network_or_with_a_flipped_bit_is_refused
             import_snapshot(other, file, expected=done.block_hash)
         assert not (other / "data.mdb").exists()
     for garbage, words in (
-        (whole[:-1], "got the end of the file"),
-        (b"garbage", "expected 'facechain snapshot 1'"),
+        (whole[:-1], "found the end of the file"),
+        (b"garbage", "instead of 'facechain snapshot 1'"),
     ):
         file.write_bytes(garbage)
         with pytest.raises(SnapshotDamage) as found:
             import_snapshot(other, file, expected=done.block_hash)
         line = found.value.diagnostics()
-        assert line.startswith(f"snapshot-damage: {file}: snapshot: ")
+        assert line.startswith(f"snapshot-damage: {file}: snapshot is damaged: ")
         assert words in line
         assert "download or export the file again" in line
         assert "reindex" not in line

@@ -219,5 +219,5 @@ def test_a_torn_page_is_found_before_lmdb_sees_the_file(tmp_path: Path, stored: 
     for start in range(2 * 4096, len(data), 4096):
         data[start + 10] ^= 0xFF
     path.write_bytes(data)
-    with pytest.raises(StoreCorrupt, match="undamaged pages"):
+    with pytest.raises(StoreCorrupt, match=r"data\.mdb is damaged: "):
         check(tmp_path, Level.FILE)

@@ -61,7 +61,7 @@ def test_consecutive_sequences_are_taken_in_and_found(ledger: Ledger, pool: Memp
 
 def test_a_gap_is_refused_and_names_the_expected_sequence(ledger: Ledger, pool: Mempool) -> None:
     fill(pool, ledger, ledger.note(A, 0))
-    with pytest.raises(SequenceGap, match="expected sequence 1, got 3") as refused:
+    with pytest.raises(SequenceGap, match=r"sequence 3 leaves a gap.* from sequence 1 on") as refused:
         pool.add(ledger.note(A, 3), ledger.tip())
     assert refused.value.code == "sequence-gap"
     assert refused.value.expected == 1
@@ -263,7 +263,7 @@ def test_a_statement_waits_for_the_one_it_names_however_the_turns_fall(ledger: L
 def test_one_author_has_a_bound(ledger: Ledger) -> None:
     pool = limited(ledger, author_statements=2)
     fill(pool, ledger, ledger.note(A, 0), ledger.note(A, 1))
-    with pytest.raises(MempoolFull, match="at most 2 statements of one author") as refused:
+    with pytest.raises(MempoolFull, match="limit of 2 statements of one author") as refused:
         pool.add(ledger.note(A, 2), ledger.tip())
     assert refused.value.retry_after_seconds == 10
 
@@ -346,7 +346,7 @@ def test_reasons_are_remembered_up_to_a_bound(ledger: Ledger) -> None:
 
 
 def test_limits_below_one_statement_are_refused(ledger: Ledger) -> None:
-    with pytest.raises(ValueError, match="expected at least 4096"):
+    with pytest.raises(ValueError, match="must be at least 4096"):
         limited(ledger, bytes=4_095)
 
 

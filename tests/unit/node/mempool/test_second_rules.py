@@ -24,7 +24,7 @@ def tip_of(chain: ChainBuilder) -> Tip:
 def test_a_peer_that_is_ahead_is_not_to_blame_for_what_a_later_version_knows() -> None:
     chain = ChainBuilder(make_genesis())
     pool = Mempool(chain.params, chain.network_id)
-    with pytest.raises(MempoolRefusal, match="bad-payload: expected fields of protocol version 1") as refused:
+    with pytest.raises(MempoolRefusal, match=r"bad-payload: .* the network is at version 1") as refused:
         pool.add(chain.statement(ADMIN, wanted_quorum(1)), tip_of(chain))
     assert not isinstance(refused.value, RuleViolation), "which would be punished"
 

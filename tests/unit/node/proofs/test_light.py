@@ -50,7 +50,7 @@ def test_the_states_of_all_blocks_come_back(builder: ChainBuilder, chain: ChainS
             assert past.block.hash == block.hash
             assert sub_roots(past) == sub_roots(builder.state(block))
             past.step_back()
-        with pytest.raises(ValueError, match="expected an entry that is kept track of"):
+        with pytest.raises(ValueError, match="does not track"):
             past.get(Bucket.SEQUENCES, STRANGER.public)
 
 

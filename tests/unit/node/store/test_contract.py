@@ -247,7 +247,7 @@ def test_keys_that_do_not_fit_are_refused(store: Store, key: bytes, use: str) ->
         "put": lambda writer: writer.put(T, key, b""),
         "delete": lambda writer: writer.delete(T, key),
     }
-    with pytest.raises(StoreMisuse, match=f"expected 1 to 511 bytes, got {len(key)}"):
+    with pytest.raises(StoreMisuse, match=f"must have 1 to 511 bytes, not {len(key)}"):
         store.transact(uses[use])
 
 
@@ -260,7 +260,7 @@ def test_scan_bounds_that_make_no_sense_are_refused(store: Store, bounds: dict[s
 
 @pytest.mark.parametrize("use", ["get", "scan", "count"])
 def test_unknown_bucket_is_refused(store: Store, use: str) -> None:
-    with store.read() as reader, pytest.raises(StoreMisuse, match=r"bucket: expected .* got 'nonsense'"):
+    with store.read() as reader, pytest.raises(StoreMisuse, match="no bucket 'nonsense'"):
         getattr(reader, use)("nonsense", *([b"k"] if use == "get" else []))
 
 

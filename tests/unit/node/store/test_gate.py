@@ -43,7 +43,7 @@ def test_alone_gives_up_on_a_read_that_stays() -> None:
             with gate.writing(), gate.alone():
                 pytest.fail("a read was open")
 
-        with pytest.raises(StoreBusy, match="1 still open"):
+        with pytest.raises(StoreBusy, match=r"1 read\(s\) still open"):
             other.submit(grow).result()
         other.submit(lambda: gate.reading().__enter__())  # the gate is open to reads again
     with gate.writing():

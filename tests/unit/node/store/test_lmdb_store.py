@@ -180,7 +180,7 @@ def test_largest_map_ends_growth_with_an_error_and_a_readable_store(
     monkeypatch.setattr(lmdb_store, "MAP_BYTES_MAX", 2 * MIB)
     with LmdbStore.open(tmp_path, map_bytes=MIB) as store:
         put(store, b"a", b"kept")
-        with pytest.raises(StoreFull, match="expected at most 2097152 bytes"):
+        with pytest.raises(StoreFull, match="limit of 2097152 bytes"):
             put(store, b"b", bytes(3 * MIB))
         put(store, b"c", b"fits")
         with store.read() as reader:
@@ -198,8 +198,8 @@ def test_second_open_is_refused_and_leaves_the_first_at_work(tmp_path: Path) -> 
 @pytest.mark.parametrize(
     "stored, message",
     [
-        (SCHEMA_VERSION + 1, "expected store schema 2, got 3; install the newer facechain"),
-        (OLDEST_SCHEMA - 1, "expected store schema 2, got 0; remove the folder"),
+        (SCHEMA_VERSION + 1, "has store schema 3, but 2 is needed; install the newer facechain"),
+        (OLDEST_SCHEMA - 1, "has store schema 0, but 2 is needed; remove the folder"),
     ],
 )
 def test_other_schema_version_is_refused(tmp_path: Path, stored: int, message: str) -> None:
@@ -214,7 +214,7 @@ def test_other_schema_version_is_refused(tmp_path: Path, stored: int, message: s
 def test_environment_without_schema_version_is_refused_and_left_alone(tmp_path: Path) -> None:
     with lmdb.Environment(str(tmp_path), max_dbs=4) as foreign:
         foreign.open_db(b"somebody else's")
-    with pytest.raises(StoreSchema, match="got none"):
+    with pytest.raises(StoreSchema, match="has store schema none"):
         LmdbStore.open(tmp_path)
     with lmdb.Environment(str(tmp_path), max_dbs=4) as foreign:
         assert foreign.stat()["entries"] == 1
@@ -270,7 +270,7 @@ def test_damaged_file_is_one_clear_line(tmp_path: Path, damage: Callable[[Path],
     with pytest.raises(StoreCorrupt) as caught:
         LmdbStore.open(tmp_path)
     line = caught.value.diagnostics()
-    assert line.startswith(f"store-corrupt: {path}: expected ")
+    assert line.startswith(f"store-corrupt: {path} is damaged: ")
     assert "restore a backup" in line
     assert "\n" not in line
 
@@ -278,7 +278,7 @@ def test_damaged_file_is_one_clear_line(tmp_path: Path, damage: Callable[[Path],
 def test_cut_last_page_is_found(tmp_path: Path) -> None:
     path = filled(tmp_path)
     os.truncate(path, path.stat().st_size - 1)
-    with pytest.raises(StoreCorrupt, match="expected a file of"):
+    with pytest.raises(StoreCorrupt, match="instead of a file of"):
         LmdbStore.open(tmp_path)
 
 
@@ -298,7 +298,7 @@ def test_creation_that_was_cut_short_begins_again(tmp_path: Path) -> None:
 
 def test_folder_that_cannot_be_made_is_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    with pytest.raises(StoreError, match="expected a folder that can be made"):
+    with pytest.raises(StoreError, match="cannot create the folder"):
         LmdbStore.open(tmp_path / "file" / "store")
 
 

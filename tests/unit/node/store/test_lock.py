@@ -89,5 +89,5 @@ def test_lock_file_holds_the_process_id(tmp_path: Path) -> None:
 
 
 def test_folder_that_is_missing_gives_a_clear_error(tmp_path: Path) -> None:
-    with pytest.raises(StoreError, match="expected a lock file that can be written"):
+    with pytest.raises(StoreError, match="cannot write the lock file"):
         InstanceLock.acquire(tmp_path / "missing")

@@ -106,7 +106,7 @@ def test_a_store_of_schema_1_opens_with_every_claim(
 ) -> None:
     folder = unpack_stored(tmp_path / "store")
     with caplog.at_level(logging.WARNING), LmdbStore.open(folder) as store:
-        assert "the store has schema 1: bringing it to 2" in caplog.text
+        assert "migrating the store from schema 1 to 2" in caplog.text
         with store.read() as reader:
             chain = ChainReader(reader)
             for table, claims in zip(OLD, (chain.claims_of_pixels, chain.claims_of_file), strict=True):
@@ -122,7 +122,7 @@ def test_a_store_of_schema_1_opens_with_every_claim(
 def test_tools_that_only_read_say_what_to_do_first(tmp_path: Path) -> None:
     folder = unpack_stored(tmp_path / "store")
     before = (folder / "data.mdb").read_bytes()
-    with pytest.raises(StoreSchema, match="expected store schema 2, got 1; start the node: it brings"):
+    with pytest.raises(StoreSchema, match="has store schema 1, but 2 is needed; start the node: it migrates"):
         ReadOnlyStore.open(folder)
     assert (folder / "data.mdb").read_bytes() == before
 
@@ -197,7 +197,7 @@ def test_old_rows_that_contradict_each_other_are_told_and_reindex_mends_them(
     with LmdbStore.open(folder) as store:
         put_back(store)
         store.transact(spoil)
-    with pytest.raises(RunsDamaged, match=r"of schema 1: .*facechain db reindex"):
+    with pytest.raises(RunsDamaged, match=r"of schema 1 is damaged: .*facechain db reindex"):
         LmdbStore.open(folder)
     reindex(folder)
     assert stored_rows(folder) == expected
