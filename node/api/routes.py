@@ -34,7 +34,7 @@ from .handlers.detection import post_detect
 from .handlers.event_stream import get_events
 from .views.registry import STEPS
 
-MATCHES: Final = Query(name="maxResults", about="how many", minimum=1, maximum=2**31)
+MATCHES: Final = Query(name="maxResults", about="most results to return", minimum=1, maximum=2**31)
 ONE_HASH: Final = "^[0-9a-fA-F]{64}$"
 HASH: Final = {"type": "string", "pattern": ONE_HASH}
 ALGORITHM: Final = f"^({'|'.join(map(re.escape, ALGORITHMS))})$"
@@ -74,7 +74,7 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(name="first", about="lowest height; default: the highest checkpoint's", maximum=2**63 - 1),
             Query(
                 name="at",
-                about="heights, with commas, whose block hashes are wanted too",
+                about="comma-separated heights whose block hashes to include",
                 pattern="^([0-9]{1,18}(,[0-9]{1,18}){0,199})?$",
             ),
         ),
@@ -86,7 +86,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         "Block summaries, newest first",
         query=(
             Query(name="before", about="only blocks below this height", maximum=2**63 - 1),
-            Query(name="limit", about="how many", minimum=1, maximum=BLOCKS_PER_PAGE_MAX),
+            Query(name="limit", about="most results to return", minimum=1, maximum=BLOCKS_PER_PAGE_MAX),
         ),
     ),
     _get("/v1/blocks/{block}", read.get_block, "One block by height or hash", errors=(404,)),
@@ -114,9 +114,9 @@ ROUTES: Final[tuple[Route, ...]] = (
         registry.get_batch_images,
         "The images of a batch",
         query=(
-            Query(name="first", about="number of the first one, from 0", maximum=2**63 - 1),
-            Query(name="limit", about="how many", minimum=1, maximum=IMAGES_PER_PAGE_MAX),
-            Query(name="cluster", about="only those of this cluster", maximum=registry.CLUSTER_MAX),
+            Query(name="first", about="index of the first image, from 0", maximum=2**63 - 1),
+            Query(name="limit", about="most results to return", minimum=1, maximum=IMAGES_PER_PAGE_MAX),
+            Query(name="cluster", about="only images of this cluster", maximum=registry.CLUSTER_MAX),
         ),
         errors=(404,),
     ),
@@ -153,14 +153,18 @@ ROUTES: Final[tuple[Route, ...]] = (
         read.get_looks,
         "Registered images nearest to a perceptual hash",
         query=(
-            Query(name="max_distance", about="differing bits at most", maximum=LOOK_BITS),
-            Query(name="limit", about="how many", minimum=1, maximum=LOOKS_FOUND_MAX),
+            Query(name="max_distance", about="most differing bits", maximum=LOOK_BITS),
+            Query(name="limit", about="most results to return", minimum=1, maximum=LOOKS_FOUND_MAX),
             Query(
                 name="also",
-                about="further hashes of the same picture, with commas",
+                about="further perceptual hashes of the same image, comma-separated",
                 pattern="^([0-9a-fA-F]{64}(,[0-9a-fA-F]{64}){0,30})?$",
             ),
-            Query(name="also_distance", about="the same for those; default: max_distance", maximum=LOOK_BITS),
+            Query(
+                name="also_distance",
+                about="most differing bits for the hashes in also; default: max_distance",
+                maximum=LOOK_BITS,
+            ),
         ),
     ),
     _get(
@@ -174,7 +178,7 @@ ROUTES: Final[tuple[Route, ...]] = (
             Query(name="claim", about="which registration, from 0, oldest first", maximum=2**31),
             Query(
                 name="version",
-                about="2 or more for a proof with links; 1 for a file of version 1, which new networks refuse",
+                about="2 or more for a proof with the checkpoint chain; 1 for a file of version 1, which new networks refuse",
                 minimum=1,
                 maximum=2**31,
             ),
@@ -211,7 +215,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         "Headers with proof that their signers were producers, for light clients",
         query=(
             Query(name="first", about="height of the first header; default: 1", minimum=1, maximum=2**63 - 1),
-            Query(name="limit", about="how many", minimum=1, maximum=proofs.HEADERS_PROVEN_MAX),
+            Query(name="limit", about="most results to return", minimum=1, maximum=proofs.HEADERS_PROVEN_MAX),
         ),
         answers=(OCTETS,),
         errors=(404,),
@@ -221,16 +225,16 @@ ROUTES: Final[tuple[Route, ...]] = (
         registry.get_stages,
         "Batches, models and the other stages, newest first",
         query=(
-            Query(name="step", about="only these", pattern=f"^({'|'.join(STEPS)})$"),
-            Query(name="author", about="only those of this key", pattern=ONE_HASH),
-            Query(name="before", about="only those below this height", maximum=2**63 - 1),
-            Query(name="limit", about="how many", minimum=1, maximum=STAGES_PER_PAGE_MAX),
+            Query(name="step", about="only entries of this type", pattern=f"^({'|'.join(STEPS)})$"),
+            Query(name="author", about="only entries signed by this key", pattern=ONE_HASH),
+            Query(name="before", about="only entries below this height", maximum=2**63 - 1),
+            Query(name="limit", about="most results to return", minimum=1, maximum=STAGES_PER_PAGE_MAX),
         ),
     ),
     _get(
         "/v1/stages/{id}/trail",
         read.get_trail,
-        "The steps that lead to a batch or stage",
+        "The provenance of a batch or stage",
         errors=(404,),
     ),
     _get(
@@ -256,7 +260,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         handler=peers.delete_peer,
         summary="Remove an added peer and disconnect from it",
         access=Access.ADMIN,
-        query=(Query(name="peer", about="HOST:PORT, as GET shows it"),),
+        query=(Query(name="peer", about="HOST:PORT, as GET /v1/peers lists it"),),
         errors=(403, 404),
     ),
     _get("/v1/bans", peers.get_bans, "Bans, with their reasons and end times"),
@@ -385,7 +389,7 @@ ROUTES: Final[tuple[Route, ...]] = (
                 pattern=ALGORITHM,
                 required=True,
             ),
-            Query(name="value", about="in base64", pattern=BOUND, required=True),
+            Query(name="value", about="the soft binding, in base64", pattern=BOUND, required=True),
             MATCHES,
         ),
         errors=(400, 404),
@@ -394,7 +398,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         method="POST",
         path="/v1/matches/byBinding",
         handler=bindings.post_matches_by_binding,
-        summary="The same for a value in the body (C2PA)",
+        summary="Names of the manifests with a soft binding given in the body (C2PA)",
         query=(MATCHES,),
         takes=(JSON,),
         fields={
@@ -432,7 +436,7 @@ ROUTES: Final[tuple[Route, ...]] = (
         query=(
             Query(
                 name="returnActiveManifest",
-                about="whether the newest manifest alone is wanted",
+                about="whether to return only the newest manifest",
                 pattern="^(true|false)$",
             ),
         ),

@@ -9,7 +9,7 @@ from typing import Any
 from aiohttp import web
 
 from ...media.verdict.results import Detection
-from ..api.base.problems import ApiProblem, bad_request
+from ..api.base.problems import ApiProblem
 from ..api.handlers.context import ApiContext, context_of
 from ..api.handlers.detection import Upload, check_upload
 from .audit import audit_view, data_url
@@ -30,7 +30,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
     if is_proof(image) and not proof:  # a proof file was put in the image field
         image, proof = b"", image
     if not image and not proof:
-        raise bad_request("image", expected="a file", got="none; choose one and try again")
+        raise ApiProblem(400, "bad-request", "no file was sent; choose one and try again", expected="a file")
     context = context_of(request)
     upload, found = await _check(context, image) if image else (None, None)
     result = None

@@ -93,7 +93,7 @@ class PeerAdmin:
         book = self._door.book
         most = book.policy.manual
         if not book.is_manual((host, port)) and len(book.manual()) >= most:
-            raise TooManyPeers(f"expected at most {most} named peers, got one more; remove one first")
+            raise TooManyPeers(f"the limit of {most} named peers is reached; remove one first")
         is_new = book.add_manual(host, port)
         await self._save()
         return is_new

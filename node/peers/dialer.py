@@ -47,8 +47,8 @@ class WrongNetworkPeers(Exception):
     def diagnostics(self) -> str:
         """Return a one-line explanation for the operator, with the remedy."""
         return (
-            f"none of the {len(self.refusals)} peers of --peers is of this network: {self.refusals[0].message}; "
-            "name peers of this network, or start with --genesis of theirs"
+            f"none of the {len(self.refusals)} peers in --peers belongs to this network: {self.refusals[0].message}; "
+            "list peers of this network, or pass their genesis file with --genesis"
         )
 
 
@@ -101,7 +101,7 @@ class Dialer:
                         self._busy[dial.endpoint] = dial.kind
                         attempts.create_task(self._dial(dial), name="dial {}:{}".format(*dial.endpoint))
                 except Exception:  # noqa: BLE001 - bad data from peers must not stop the dialer
-                    _log.exception("a fault of this node in choosing whom to dial")
+                    _log.exception("internal error while choosing a peer to dial")
                 await asyncio.sleep(POLL_SECONDS)
 
     def _is_worth_a_look(self) -> bool:
@@ -157,7 +157,7 @@ class Dialer:
             self._on_failure(dial, error)
             return
         except Exception:  # noqa: BLE001 - an odd address must not stop the dialer
-            _log.exception("a fault of this node in dialing %s:%d", host, port)
+            _log.exception("internal error while dialing %s:%d", host, port)
             self._book.on_failure(host, port)
             return
         finally:
@@ -170,7 +170,7 @@ class Dialer:
         _log.debug("dialed %s:%d in %.0f ms", host, port, 1000 * (time.monotonic() - started))
         if dial.kind is DialKind.FEELER:
             self._door.counts.feelers_worked += 1
-            await connection.close(Reason.DONE, "this node only looked whether the address works")
+            await connection.close(Reason.DONE, "this connection only tested the address")
             return
         await self._serve(dial, connection, before)
 
@@ -195,7 +195,7 @@ class Dialer:
             async with connection:
                 await self._hub.serve(connection, dial.endpoint, dial.kind)
         except Exception:  # noqa: BLE001 - one connection must not stop the dialer
-            _log.exception("a fault of this node in dealing with %s:%d", *dial.endpoint)
+            _log.exception("internal error while serving peer %s:%d", *dial.endpoint)
         if time.monotonic() - served < STEADY_SECONDS:
             self._book.on_failure(*dial.endpoint, before=failures_before, is_online=bool(self._hub.links))
 

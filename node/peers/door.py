@@ -96,7 +96,7 @@ class PeerDoor:
         """Return why the lists or bans reject an authenticated peer, or None if it is admitted."""
         host, key = connection.remote[0], connection.peer.node_key
         if not self._is_admitted(host, key):
-            return Reason.BANNED, "this node's operator does not talk to this peer"
+            return Reason.BANNED, "this node's allow or deny list excludes this peer"
         ban = self.bans.find(host, key, self._clock_ms())
         if ban is not None and (ban.by_operator or not self.is_named(dialed, key)):
             return Reason.BANNED, ban.reason

@@ -179,7 +179,7 @@ class PeerHub:
         try:
             await self._exchange(link)
         except Exception:  # noqa: BLE001 - whatever a peer sends, the node stays up
-            _log.exception("a fault of this node in dealing with %s:%d", *connection.remote)
+            _log.exception("internal error while serving peer %s:%d", *connection.remote)
             await connection.close()
         finally:
             self._forget(link)
@@ -232,7 +232,7 @@ class PeerHub:
             return self._door.is_protected(newcomer.remote[0], newcomer.peer.node_key)
         _log.info("peer %s:%d is disconnected to admit %s:%d", *victim.connection.remote, *newcomer.remote)
         self._door.counts.evictions += 1
-        self.end(victim, Reason.TOO_MANY_CONNECTIONS, "another connection took this place")
+        self.end(victim, Reason.TOO_MANY_CONNECTIONS, "this connection was evicted to admit another peer")
         return True
 
     async def _exchange(self, link: PeerLink) -> None:
@@ -268,7 +268,7 @@ class PeerHub:
     def _on_writer_done(self, link: PeerLink, writer: asyncio.Task[None]) -> None:
         """Close the connection if its writer task crashed, so that the peer does not wait forever."""
         if not writer.cancelled() and (error := writer.exception()) is not None:
-            _log.error("a fault of this node in sending to %s:%d", *link.connection.remote, exc_info=error)
+            _log.error("internal error while sending to %s:%d", *link.connection.remote, exc_info=error)
             self.end(link, Reason.DONE, "this node failed to send a message")
 
     def _forget(self, link: PeerLink) -> None:

@@ -126,7 +126,7 @@ class Inbox:
             try:
                 body = await asyncio.to_thread(served.load, message.block_hash)
             except (StoreError, ConsensusError) as error:
-                _log.warning("body %s cannot be served: %s", message.block_hash.hex(), error)
+                _log.warning("cannot read block %s to send it to a peer: %s", message.block_hash.hex(), error)
                 body = None
             if body is None:
                 missing = Missing.BODY if isinstance(message, GetBody) else Missing.LEAVES
@@ -160,9 +160,7 @@ class Inbox:
             if peer not in self._links:
                 return []
             if not good:
-                return [
-                    Punish(peer, "bad-seal", "headers: expected every seal to verify, got one that does not")
-                ]
+                return [Punish(peer, "bad-seal", "a header has an invalid signature")]
         return self._sync.store_headers(
             peer, sifted, now=time.monotonic(), now_ms=self._clock_ms(), seals_checked=checked
         )

@@ -205,7 +205,7 @@ class PeerLink:
                 await self._has_work.wait()
                 self._is_idle = False
         except WireError as error:
-            _log.debug("nothing more is sent to %s:%d: %s", *self.connection.remote, error)
+            _log.debug("stopped sending to %s:%d: %s", *self.connection.remote, error)
         finally:
             self.end()
 

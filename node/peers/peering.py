@@ -179,7 +179,7 @@ class Peering:
         try:
             await self._runner.call(partial(save_picture, self._store, picture))
         except StoreError as error:
-            _log.warning("the address book is not saved: %s", error)
+            _log.warning("could not save the address book: %s", error)
 
 
 def _own_address(config: NodeConfig) -> Endpoint | None:

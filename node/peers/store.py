@@ -59,7 +59,7 @@ def load_memory(store: Store, *, random: RandomSource, new_secret: Callable[[], 
         try:
             store.transact(lambda writer: writer.delete(Table.PEERS, ANCHORS_KEY))
         except StoreError as error:
-            _log.warning("anchors are left in the store: %s", error)
+            _log.warning("could not delete the anchor peers from the store: %s", error)
             trouble = error
     secret = rows.pop(SECRET_KEY, b"")
     book = AddressBook(secret=secret if len(secret) == SECRET_BYTES else new_secret(), random=random)

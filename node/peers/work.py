@@ -105,9 +105,11 @@ class HubWork:
                 for start in range(0, len(statements), ADMIT_GROUP):
                     await self._admit(statements[start : start + ADMIT_GROUP])
             except StoreError as error:
-                _log.debug("%d blocks and %d statements wait: %s", len(blocks), len(statements), error)
+                _log.debug(
+                    "could not store %d blocks and %d statements: %s", len(blocks), len(statements), error
+                )
             except Exception:  # noqa: BLE001 - whatever a peer sent, the node stays up
-                _log.exception("a fault of this node in taking blocks and statements")
+                _log.exception("internal error while processing blocks and statements from peers")
             finally:
                 self._relay.on_checked(item.statement for item in statements)
 
@@ -147,7 +149,7 @@ class HubWork:
             peer = sources.get(forged.leaf)
             if peer is not None:
                 self._perform(
-                    [Punish(peer, "bad-signature", f"statement {forged.id.hex()}: nobody signed it")]
+                    [Punish(peer, "bad-signature", f"statement {forged.id.hex()} has an invalid signature")]
                 )
 
     async def _take_votes(
@@ -270,7 +272,7 @@ class HubWork:
                 self._perform(self._relay.on_tick(now))
                 self._flush_if_due()
             except Exception:  # noqa: BLE001 - the next tick may succeed
-                _log.exception("a fault of this node at a tick")
+                _log.exception("internal error in the sync and relay timers")
 
     async def _recover(self) -> None:
         """After a store failure, periodically retry the chain's interrupted work until it succeeds."""

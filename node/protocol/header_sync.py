@@ -229,7 +229,7 @@ class HeaderSync:
         if last is None or not is_full:
             return [], last, True
         if state.headers_end is not None and state.headers_end.hash == last.hash:
-            detail = f"headers: expected new ones, got {last.height} again"
+            detail = f"the peer sent the same headers again, up to height {last.height}"
             return [DropPeer(peer, "no-progress", detail)], last, False
         state.headers_end = last
         state.is_ahead = self._is_far_ahead(last)

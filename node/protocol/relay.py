@@ -313,7 +313,7 @@ class Relay:
                 state.offers.update(dict.fromkeys(group.leaves))
             state.stalls += bool(late)
             if late and state.stalls >= self._limits.stalls_until_drop:
-                detail = f"expected statements in time, got nothing for the {state.stalls}. time"
+                detail = f"requests for statements timed out {state.stalls} times in a row"
                 actions.append(DropPeer(peer, "stalled", detail))
         return actions + self._ask_all(now)
 

@@ -49,15 +49,15 @@ class RelayCounts:
 
 
 COUNTS: Final = (
-    ("blocks", "Blocks put together from announcements or downloads"),
-    ("block_bytes", "Bytes received for blocks: announcements, leaves and statements"),
-    ("announcements", "Announcements of blocks received"),
-    ("announcements_known", "Announcements of blocks that were here already"),
-    ("statements_reused", "Statements of blocks that were here and did not travel again"),
-    ("statements_fetched", "Statements of blocks that were fetched"),
-    ("statements_received", "Statements received in answers to requests, those of blocks among them"),
-    ("statements_repeated", "Statements received that were here already"),
+    ("blocks", "Blocks assembled from announcements or downloads"),
+    ("block_bytes", "Bytes received for blocks: announcements, leaf hashes and statements"),
+    ("announcements", "Block announcements received"),
+    ("announcements_known", "Announcements of blocks that this node already had"),
+    ("statements_reused", "Statements of received blocks that needed no download"),
+    ("statements_fetched", "Statements of received blocks that had to be downloaded"),
+    ("statements_received", "Statements received in reply to requests, including those for blocks"),
+    ("statements_repeated", "Statements received that this node already had"),
     ("statements_sent", "Statements sent to peers that asked"),
-    ("statements_sent_again", "Statements sent to peers that were sent them before"),
+    ("statements_sent_again", "Statements sent to the same peer more than once"),
 )
 """The name of each counter and the help text of its metric."""

@@ -329,7 +329,7 @@ class Synchronizer:
         for peer, state in self._peers.items():
             state.lacks = {item for item in state.lacks if not self._bodies.is_settled(item)}
             if state.vouched is not None and state.vouched.invalid:
-                detail = f"expected a valid chain, got block {state.vouched.hash.hex()}"
+                detail = f"the peer's chain contains the invalid block {state.vouched.hash.hex()}"
                 actions.append(DropPeer(peer, "invalid-chain", detail))
         first = self._bodies.forget_settled(now)
         if first is not None and first in self._peers:
@@ -380,9 +380,7 @@ class Synchronizer:
         state.stalls += 1
         if state.stalls < self._limits.stalls_until_drop:
             return []
-        return [
-            DropPeer(peer, "stalled", f"expected {what} in time, got nothing for the {state.stalls}. time")
-        ]
+        return [DropPeer(peer, "stalled", f"{state.stalls} requests timed out, the last for {what}")]
 
 
 def _tell(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:

@@ -107,7 +107,7 @@ async def test_a_ban_lasts_a_day_unless_told_otherwise_and_leaves_the_list_by_it
         ("POST", "/v1/bans", {"peer": KEY, "seconds": 0}, f"1 to {BAN_SECONDS_MAX}"),
         ("POST", "/v1/bans", {"peer": KEY, "seconds": True}, f"1 to {BAN_SECONDS_MAX}"),
         ("POST", "/v1/bans", {"peer": KEY, "seconds": BAN_SECONDS_MAX + 1}, f"1 to {BAN_SECONDS_MAX}"),
-        ("POST", "/v1/bans", {"peer": KEY, "reason": "é" * 129}, "expected at most 256 bytes, got 258"),
+        ("POST", "/v1/bans", {"peer": KEY, "reason": "é" * 129}, "must be at most 256 bytes, not 258"),
         ("POST", "/v1/bans", {"peer": KEY, "reason": "a\nb"}, "one line"),
         ("POST", "/v1/bans", {"peer": KEY, "why": "x"}, "an object with peer, reason, seconds"),
         ("DELETE", "/v1/bans?peer=x", None, "a node key"),

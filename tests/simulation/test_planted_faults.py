@@ -233,7 +233,7 @@ PLANTED: Final = (
         where=AddressGossip,
         what="on_get_addresses",
         by=failing,
-        told="a fault of this node",
+        told="internal error while serving peer",
     ),
     Planted(
         name="an-activation-height-is-ignored",

@@ -57,11 +57,13 @@ class UploadSpace:
         return self.quota_bytes > 0 and self.used_bytes >= OBJECT_WARNING_SHARE * self.capacity_bytes
 
     def __str__(self) -> str:
-        cure = (
-            "free disk space or set image_store" if self.is_limited_by_disk else "raise uploaded_images_mib"
-        )
         used, capacity = self.used_bytes / 2**20, self.capacity_bytes / 2**20
-        return f"uploads take {used:,.1f} of {capacity:,.1f} MiB; the node's operator can {cure}"
+        if self.is_limited_by_disk:
+            return (
+                f"the disk has {capacity - used:,.1f} MiB left for uploads, after {OBJECT_FREE_DISK_BYTES >> 20} MiB "
+                "reserved for the chain; the node's operator can free disk space or set image_store"
+            )
+        return f"uploads use {used:,.1f} of {capacity:,.1f} MiB; the node's operator can raise uploaded_images_mib"
 
 
 class ObjectFolder:

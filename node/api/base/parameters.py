@@ -83,7 +83,7 @@ def check_media_type(request: web.Request, *known: str) -> None:
         raise ApiProblem(
             415,
             "media-type",
-            f"expected Content-Type {expected}, got {request.content_type}",
+            f"this route does not accept the Content-Type {request.content_type}; send {expected}",
             expected=expected,
             got=request.content_type,
         )
@@ -107,7 +107,7 @@ async def read_fields(
     try:
         fields = json.loads(body)
     except (ValueError, RecursionError) as error:
-        raise bad_request("body", expected="a JSON object", got="something else") from error
+        raise bad_request("body", expected="a JSON object", got="malformed JSON") from error
     allowed = required | (optional or set())
     if not isinstance(fields, dict) or not required <= fields.keys() <= allowed:
         got = ", ".join(sorted(fields)) if isinstance(fields, dict) else type(fields).__name__

@@ -89,9 +89,8 @@ def _plain(value: object) -> object:
 
 def bad_request(what: str, *, expected: object, got: object) -> ApiProblem:
     """Return the 400 error for an invalid parameter or request body, which `what` names."""
-    return ApiProblem(
-        400, "bad-request", f"{what}: expected {expected}, got {got}", expected=expected, got=got
-    )
+    message = f"invalid {what}: it must be {expected}, not {str(got) or 'empty'}"
+    return ApiProblem(400, "bad-request", message, expected=expected, got=got)
 
 
 def not_found(code: str, message: str, *, expected: object = None, got: object = None) -> ApiProblem:

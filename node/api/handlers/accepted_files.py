@@ -63,7 +63,9 @@ class Acceptance:
             text = f"the file {digest.hex()} was {state}, so nodes no longer accept it"
             raise ApiProblem(410, str(state), text)
         if state is FileState.UNPUBLISHED:
-            text = f"whoever first registered the file {digest.hex()} has not published it, so nodes do not accept it"
+            text = (
+                f"the first author of the file {digest.hex()} has not published it, so nodes do not accept it"
+            )
             raise ApiProblem(403, "not-published", text)
         if state is not (FileState.PRIVATE if is_encrypted else FileState.PUBLISHED):
             raise not_public(digest)

@@ -57,7 +57,7 @@ def _decode(value: object) -> bytes:
         raise bad_request(
             "value",
             expected=f"base64 of at most {SOFT_BINDING_CHARACTERS_MAX} characters",
-            got="something else",
+            got="a longer text or another type",
         )
     text = value.replace(" ", "+").replace("-", "+").replace("_", "/").rstrip("=")
     try:

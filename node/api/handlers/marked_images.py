@@ -35,8 +35,10 @@ PARAMETERS: Final = (
     Query(name="model_version", about="the model's version"),
     Query(name="model_weights", about="SHA-256 of the model's weights", pattern="^[0-9a-fA-F]{64}$"),
     Query(name="publish", about="whether every node serves the file; default: false", pattern=_FLAG),
-    Query(name="perceptual_hash", about="whether the chain gets it; default: true", pattern=_FLAG),
-    Query(name="watermark", about="whether the image gets one; default: true", pattern=_FLAG),
+    Query(
+        name="perceptual_hash", about="whether to register the perceptual hash; default: true", pattern=_FLAG
+    ),
+    Query(name="watermark", about="whether to add a watermark; default: true", pattern=_FLAG),
     Query(name="remove_prompts", about="whether prompts are removed; default: false", pattern=_FLAG),
     Query(name="source_type", about="how the image was made", pattern="^(generated|composite)$"),
 )
@@ -44,8 +46,8 @@ WAIT: Final = Query(name="wait", about="confirmations to wait for", maximum=CONF
 HEADERS: Final = {
     "Facechain-Receipt": "path of the registration's receipt",
     "Facechain-File-Hash": "SHA-256 of the marked file",
-    "Facechain-Pixel-Hash": "hash of its pixels",
-    "Facechain-Notes": "what could not be kept, as a JSON string; only if there is something",
+    "Facechain-Pixel-Hash": "pixel hash of the marked image",
+    "Facechain-Notes": "what marking could not preserve, as a JSON string; absent if nothing",
 }
 
 

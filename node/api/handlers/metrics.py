@@ -22,9 +22,9 @@ GAUGES = (
     ("height", "Height of the active tip"),
     ("best_header_height", "Height of the header with most work"),
     ("best_known_height", "Height of the best chain that is available from peers"),
-    ("tip_time_ms", "As facechain_tip_time_seconds, in milliseconds"),
+    ("tip_time_ms", "Time of the tip's header, Unix milliseconds"),
     ("syncing", "1 while the node catches up"),
-    ("progress", "Share of that chain whose block bodies have been downloaded"),
+    ("progress", "Fraction of the best available chain whose block bodies have been downloaded"),
     ("blocks_per_second", "Blocks connected per second while catching up"),
     ("peers", "Connected peers"),
     ("mining", "1 while the node mines"),
@@ -40,7 +40,7 @@ UPLOAD_GAUGES = (
 )
 SYNC_GAUGES = (
     ("behind_by", "Blocks by which this node is behind the best available chain"),
-    ("bodies_missing", "Block bodies of that chain that are still missing"),
+    ("bodies_missing", "Block bodies of the best available chain that are still missing"),
     ("headers_checked", "Height up to which the headers of a low-work chain have been checked"),
 )
 """Fields of the status's `sync` object that are exported as gauges, with their help texts."""
@@ -112,7 +112,7 @@ def _stored_images(objects: ObjectFolder | None) -> Iterator[Metric]:
         yield GaugeMetricFamily(f"{PREFIX}_objects", "Stored images", value=float(objects.count))
         yield GaugeMetricFamily(
             f"{PREFIX}_objects_fetched",
-            "Of these, images that came from peers",
+            "Stored images that were fetched from peers",
             value=float(objects.fetched_count),
         )
     if uploads := uploads_view(objects):

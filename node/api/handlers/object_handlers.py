@@ -29,9 +29,7 @@ def held_objects(request: web.Request) -> ObjectFolder:
     """Return the node's image store. Raises `ApiProblem` 404 if this node stores no images."""
     objects = context_of(request).objects
     if objects is None:
-        raise ApiProblem(
-            404, "objects-disabled", "this node stores no images; start it with an object folder"
-        )
+        raise ApiProblem(404, "objects-disabled", "this node stores no images; use another node")
     return objects
 
 
@@ -40,7 +38,9 @@ async def post_missing_objects(request: web.Request) -> web.Response:
     context, objects = context_of(request), held_objects(request)
     data = await read_body(request, context.config.read_body_seconds)
     if not data or len(data) % HASH_BYTES:
-        raise bad_request("hashes", expected=f"one or more of {HASH_BYTES} bytes", got=f"{len(data)} bytes")
+        raise bad_request(
+            "hashes", expected=f"one or more hashes of {HASH_BYTES} bytes", got=f"{len(data)} bytes"
+        )
     digests = [data[at : at + HASH_BYTES] for at in range(0, len(data), HASH_BYTES)]
     here = await context.reader.run(lambda: objects.uploaded(digests))
     missing = b"".join(digest for digest in digests if digest not in here)

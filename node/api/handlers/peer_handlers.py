@@ -96,7 +96,7 @@ async def delete_ban(request: web.Request) -> web.Response:
         raise ApiProblem(
             404,
             "ban-not-found",
-            "there is no such ban; name the node key, address or network as GET /v1/bans shows it",
+            "there is no such ban; use the key, address or network as 'facechain peers bans' shows it",
             got=str(pattern),
         )
     return web.json_response({"peer": str(pattern), "banned": False})

@@ -167,7 +167,7 @@ async def get_header(request: web.Request) -> web.Response:
     sealed = context_of(request).node.chain.sealed_header(block_hash)
     if sealed is None:
         raise not_found(
-            "block-not-found", f"header {block_hash.hex()} is not known here", got=block_hash.hex()
+            "block-not-found", f"this node has no header {block_hash.hex()}", got=block_hash.hex()
         )
     return _octets(sealed.encode())
 

@@ -89,7 +89,7 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
         raise ApiProblem(
             415,
             "media-type",
-            f"expected Content-Type image/…, got {request.content_type}",
+            f"this route does not accept the Content-Type {request.content_type}; send image/*",
             expected="image/*",
         )
     data = await read_body(request, context.config.read_body_seconds)
@@ -146,7 +146,9 @@ async def _index(context: ApiContext) -> ManifestIndex:
                 pass
     except TimeoutError:
         headers = {"Retry-After": str(RETRY_AFTER_SECONDS)}
-        raise ApiProblem(503, "busy", "this node is still reading its manifests", headers=headers) from None
+        raise ApiProblem(
+            503, "busy", "this node is still indexing manifests; try again", headers=headers
+        ) from None
     return index
 
 
@@ -192,7 +194,7 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
     try:
         image = await work(lambda: examine_image(data, "image"))
     except ImageRejected as error:
-        raise bad_request("body", expected="a picture", got=error.got) from error
+        raise bad_request("body", expected="an image", got=error.got) from error
     found, pixels = await context.reader.view(lambda snapshot: _exact(snapshot, image)), image.pixels
     if found or pixels is None:
         return found

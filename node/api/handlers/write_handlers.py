@@ -115,7 +115,7 @@ def _decode(data: bytes, limit: int) -> Item:
         return ApiProblem(
             413,
             "oversized",
-            f"statement: expected at most {limit} bytes, got {len(data)}; split the batch",
+            f"the statement has {len(data)} bytes, and the limit is {limit}; split the batch",
             expected=limit,
             got=len(data),
         )
@@ -182,7 +182,7 @@ def _result(
     if not answer.queued:
         refusal = answer.refusal
         if refusal is None:
-            raise ConsensusError("internal", "a refused statement: expected the reason, got none")
+            raise ConsensusError("internal", "the mempool refused a statement without giving a reason")
         return problem_of(refusal, following=following.get(statement.author))
     receipt = receipt_of(None, 0, context.pooled(statement.id)) if answer.known else "queued"
     return {

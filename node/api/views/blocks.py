@@ -89,7 +89,7 @@ def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block
         name = f"height {at}" if isinstance(at, int) else at.hex()
         raise not_found(
             "block-not-found",
-            f"block {name}: expected a height from 0 to {snapshot.height} or the hash of a known block",
+            f"block not found: {name}; use a height from 0 to {snapshot.height} or the hash of a known block",
             expected=f"0 to {snapshot.height}, or a known hash",
             got=name,
         )

@@ -72,7 +72,7 @@ def trail_view(snapshot: Snapshot, start: bytes) -> JsonObject:
 def _unknown(start: bytes) -> Exception:
     return not_found(
         STATEMENT_NOT_FOUND,
-        f"stage {start.hex()} is not on the chain, or its body was pruned here",
+        f"stage {start.hex()} is not on the chain, or this node has pruned it",
         expected="the id of a confirmed stage or image batch",
         got=start.hex(),
     )

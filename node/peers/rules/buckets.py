@@ -70,7 +70,7 @@ class PlaceTable:
     def put(self, place: Place, endpoint: Endpoint) -> None:
         """Put an address into a slot. Raises `ValueError` if the slot is occupied."""
         if self.at(place) is not None:
-            raise ValueError(f"place {place}: expected an empty one, got {self.at(place)}")
+            raise ValueError(f"slot {place} is already occupied by {self.at(place)}")
         self._buckets.setdefault(place[0], {})[place[1]] = endpoint
         self._count += 1
 

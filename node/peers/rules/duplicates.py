@@ -45,7 +45,7 @@ class CloneWatch:
             return None
         self._said_at = now
         return (
-            f"peer {peer.hex()[:16]} let {times} connections of this node go for others: another node seems to have "
+            f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node seems to have "
             "this node's key, as after a copy of its data directory; stop one of them, remove its node-key.pem, and "
             "start it again"
         )

@@ -296,7 +296,7 @@ def test_a_named_peer_that_lost_its_place_has_none_at_the_next_start_either():
 def test_a_place_holds_one_address() -> None:
     table = PlaceTable()
     table.put((1, 1), ("a", 1))
-    with pytest.raises(ValueError, match="expected an empty one"):
+    with pytest.raises(ValueError, match="is already occupied"):
         table.put((1, 1), ("b", 1))
     table.clear((1, 1))
     assert len(table) == 0
