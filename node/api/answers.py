@@ -68,7 +68,7 @@ _ROLE: Final = record(
     suspect_since=maybe(NUMBER),
     name=maybe(TEXT),
 )
-_FOUND: Final = record(
+_EQUIVOCATION: Final = record(
     "height", "parent", "sequence",
     kind=TEXT, height=NUMBER, parent=HEX, sequence=NUMBER, first=HEX, second=HEX, at_ms=NUMBER,
 )  # fmt: skip
@@ -423,7 +423,7 @@ ANSWERS: Final[MappingProxyType[str, Schema]] = MappingProxyType(
             ),
         ),
         "get_equivocations": record(
-            blocks=NUMBER, statements=NUMBER, keys=some(record(key=HEX, found=some(_FOUND)))
+            blocks=NUMBER, statements=NUMBER, keys=some(record(key=HEX, found=some(_EQUIVOCATION)))
         ),
         "get_peers": record(
             peers=some(

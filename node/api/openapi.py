@@ -90,8 +90,11 @@ def _operation(route: Route) -> dict[str, Any]:
             *(_query_parameter(query) for query in route.query),
         ],
         "responses": {
-            **{str(status): _good(status, route) for status in route.statuses},
-            **{str(status): _bad(status) for status in sorted({*_common_errors(route), *route.errors})},
+            **{str(status): _success_response(status, route) for status in route.statuses},
+            **{
+                str(status): _error_response(status)
+                for status in sorted({*_common_errors(route), *route.errors})
+            },
         },
     }
     if route.access is Access.WRITE:
@@ -139,7 +142,7 @@ def _query_parameter(query: Query) -> dict[str, Any]:
     }
 
 
-def _good(status: int, route: Route) -> dict[str, Any]:
+def _success_response(status: int, route: Route) -> dict[str, Any]:
     schema = ANSWERS.get(route.operation_id)
     content: dict[str, Any] = {
         media: {"schema": schema} if media == JSON and schema else {} for media in route.answers
@@ -150,7 +153,7 @@ def _good(status: int, route: Route) -> dict[str, Any]:
     )
 
 
-def _bad(status: int) -> dict[str, Any]:
+def _error_response(status: int) -> dict[str, Any]:
     return {
         "description": HTTPStatus(status).phrase,
         "content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": "#/components/schemas/Error"}}},

@@ -99,10 +99,10 @@ def audit(snapshot: Snapshot, upload: Upload, asked: Search | None = None) -> di
         snapshot, Subject(pixel_hash=upload.pixel_hash, file_hash=upload.file_hash), asked
     )
     wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in upload.readings]
-    found = [] if judgement.claims or not wanted else near_looks(snapshot, wanted, limit=1)[0]
-    if not found or (claim := load_claim(snapshot, found[0].place)) is None:
+    nearest = [] if judgement.claims or not wanted else near_looks(snapshot, wanted, limit=1)[0]
+    if not nearest or (claim := load_claim(snapshot, nearest[0].place)) is None:
         return audit_view(snapshot, upload, Lookup(judgement=judgement))
-    near, reading = found[0], upload.readings[found[0].wanted]
+    near, reading = nearest[0], upload.readings[nearest[0].wanted]
     match = Candidate(
         pixel_hash=claim.record.pixel_hash,
         file_hash=claim.record.file_hash,

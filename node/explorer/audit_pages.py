@@ -38,7 +38,7 @@ async def audit_image(request: web.Request, *, unreadable_status: int = HTTPStat
         lookup = None if found is None else found.lookup
         result = await context.reader.view(lambda snapshot: audit_view(snapshot, upload, lookup))
     checked = await context.reader.view(lambda found: check_proof(found, proof, upload)) if proof else None
-    shown = _shown(found, checked)
+    shown = _displayed_files(found, checked)
     held = await context.reader.run(lambda: {item.hex() for item in shown if is_held(context.objects, item)})
     page = await show_page(request, "detect.html", result=result, proof=checked, held=held, detection=found)
     if image and found is None:
@@ -57,7 +57,7 @@ async def _check(context: ApiContext, data: bytes) -> tuple[Upload, Detection | 
     return checked.upload, checked.detection
 
 
-def _shown(found: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:
+def _displayed_files(detection: Detection | None, proof: dict[str, Any] | None) -> list[bytes]:
     """Return the file hashes of the registered images that the result page displays."""
-    shown = [] if found is None or found.registration is None else [found.registration.file_hash]
+    shown = [] if detection is None or detection.registration is None else [detection.registration.file_hash]
     return shown if proof is None or "file_hash" not in proof else [*shown, bytes.fromhex(proof["file_hash"])]

@@ -50,12 +50,12 @@ class Catalogue:
         """Return a page of the entries of one stage type (0 for batches), newest first, and their total number."""
         with self._lock:
             self._follow(snapshot)
-            found = [
+            entries = [
                 entry
                 for entry in self._entries
                 if entry.stage_type == stage_type and author in {None, entry.author}
             ]
-        return list(islice(reversed(found), skip, skip + limit)), len(found)
+        return list(islice(reversed(entries), skip, skip + limit)), len(entries)
 
     def counted(self, snapshot: Snapshot, stage_type: int) -> Counter[bytes]:
         """Count the entries of one stage type (0 for batches) by author."""

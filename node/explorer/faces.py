@@ -105,10 +105,10 @@ def face_view(opened: OpenBatch, index: int, objects: ObjectFolder | None) -> di
 
 def newest_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
     """Return the grid items of the newest public images that are neither withdrawn nor disputed."""
-    return list(islice(_standing_faces(snapshot, objects), NEWEST_FACES))
+    return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
 
 
-def _standing_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> Iterator[dict[str, Any]]:
+def _verified_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> Iterator[dict[str, Any]]:
     standings = FaceStandings(snapshot)
     for key, _ in snapshot.chain.reader.scan(Table.LOOKS, reverse=True, limit=BATCHES_SEARCHED_MAX):
         opened = snapshot.batches.open(snapshot.chain, Place.decode(key))

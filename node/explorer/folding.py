@@ -65,7 +65,7 @@ class Folding:
         for row in rows:
             if row["folded"]:
                 self._quiet[bytes.fromhex(row["hash"])] = row["oldest"]
-        _bound(self._quiet)
+        _trim_cache(self._quiet)
 
     def _kinds(self, snapshot: Snapshot, sealed: SealedHeader) -> Kinds:
         """Count a block's statements by kind, most frequent first. Empty for an empty or checkpoint-only block."""
@@ -74,15 +74,15 @@ class Folding:
         known = self._known.get(sealed.hash)
         if known is None:
             statements = snapshot.chain.statements_at(sealed.height)  # None stands for a pruned batch
-            found = Counter(Kind.IMAGE_BATCH if item is None else item.kind for item in statements)
-            is_quiet = found.keys() == {Kind.CHECKPOINT}
-            known = () if is_quiet else tuple((kind.label, count) for kind, count in found.most_common())
+            counts = Counter(Kind.IMAGE_BATCH if item is None else item.kind for item in statements)
+            is_quiet = counts.keys() == {Kind.CHECKPOINT}
+            known = () if is_quiet else tuple((kind.label, count) for kind, count in counts.most_common())
             self._known[sealed.hash] = known
-            _bound(self._known)
+            _trim_cache(self._known)
         return known
 
 
-def _bound(kept: dict[bytes, Any]) -> None:
+def _trim_cache(kept: dict[bytes, Any]) -> None:
     """Evict a cache's oldest entries until it has at most `BLOCKS_KEPT`."""
     while len(kept) > BLOCKS_KEPT:
         kept.pop(next(iter(kept.copy())), None)

@@ -23,8 +23,8 @@ Page = Callable[[web.Request], Awaitable[web.StreamResponse]]
 async def show_page(request: web.Request, template: str, **values: Any) -> web.Response:
     """Render a template with the values that every page needs: node status, root path and the names of keys."""
     context = context_of(request)
-    found = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
-    names = {key.hex(): name for key, name in found.items()}
+    key_names = await context.reader.view(lambda snapshot: names_of(snapshot.chain, snapshot.state))
+    names = {key.hex(): name for key, name in key_names.items()}
     values |= {"status": live_status(context.node), "detect_only": context.config.detect_only}
     text = render(template, path=request.path, root=root_of(request), names=names, **values)
     return web.Response(text=text, content_type="text/html")

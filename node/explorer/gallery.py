@@ -104,8 +104,8 @@ class Gallery:
     def model(self, entry: Entry) -> dict[str, Any]:
         """Return the template values of a model's card: its description, measurements and sample images."""
         chain = self._snapshot.chain
-        found = chain.statement(entry.id)
-        payload = None if found is None else found[1].decode_payload()
+        stored = chain.statement(entry.id)
+        payload = None if stored is None else stored[1].decode_payload()
         batches = list(islice(chain.naming(entry.id, Kind.IMAGE_BATCH), BATCHES_COUNTED_MAX))
         reasons = Standings(chain, self._snapshot.state).of_statement(entry.id)
         own, others = Mentions(chain).measurements(entry.id, entry.author)
@@ -119,9 +119,9 @@ class Gallery:
             "reasons": reasons_view(reasons),
             "batches": len(batches),
             "measured": [
-                {"id": statement.id.hex(), "is_own": statement.author == entry.author, **stage_view(said)}
+                {"id": statement.id.hex(), "is_own": statement.author == entry.author, **stage_view(stage)}
                 for _, statement in (*own, *others)
-                if isinstance(said := statement.decode_payload(), Stage)
+                if isinstance(stage := statement.decode_payload(), Stage)
             ],
             "faces": self._made_with(batches),
         }
@@ -174,10 +174,10 @@ def producers_view(
     roles: dict[bytes, list[dict[str, Any]]] = {}
     for role, key, entry in role_entries(snapshot):
         if role in MAKERS:
-            said = {"role": role.label, "held": entry.holds_at(snapshot.height + 1)}
-            roles.setdefault(key, []).append(said)
+            grant = {"role": role.label, "held": entry.holds_at(snapshot.height + 1)}
+            roles.setdefault(key, []).append(grant)
     batches, models = (catalogue.counted(snapshot, kind) for kind in (0, StageType.TRAINING))
-    found = [
+    rows = [
         {
             "key": key.hex(),
             "name": names.get(key),
@@ -188,4 +188,4 @@ def producers_view(
         }
         for key, held in roles.items()
     ]
-    return sorted(found, key=lambda item: (-item["batches"], -item["blocks"], item["key"]))
+    return sorted(rows, key=lambda item: (-item["batches"], -item["blocks"], item["key"]))

@@ -74,16 +74,16 @@ async def index(request: web.Request) -> web.Response:
     if before is not None:
         listed, newest = await context.reader.view(compute)
         return await show_page(request, "index.html", listed=listed, newest=newest, is_latest=False)
-    if last.shown != _shown(context):
+    if last.shown != _cache_key(context):
         async with last.making:
-            if last.shown != (shown := _shown(context)):
+            if last.shown != (shown := _cache_key(context)):
                 listed, newest = await context.reader.view(compute)
                 page = await show_page(request, "index.html", listed=listed, newest=newest, is_latest=True)
                 last.shown, last.body = shown, (page.text or "").encode()
     return web.Response(body=last.body, content_type="text/html", charset="utf-8")
 
 
-def _shown(context: ApiContext) -> tuple[object, ...]:
+def _cache_key(context: ApiContext) -> tuple[object, ...]:
     """Return the home page's cache key, which changes every second and whenever the displayed state changes."""
     node, objects = context.node, context.objects
     return (
@@ -121,8 +121,8 @@ async def statement(request: web.Request) -> web.Response:
     context = context_of(request)
 
     def compute(snapshot: Snapshot, pooled: Pooled) -> tuple[Any, Any, Any]:
-        found = snapshot.chain.statement(statement_id)
-        held = pooled.statement if found is None else found[1]
+        stored = snapshot.chain.statement(statement_id)
+        held = pooled.statement if stored is None else stored[1]
         statements = () if held is None else (held,)
         faces = face_page(
             statements, context.objects, number=number, per_page=FACES_PER_PAGE, snapshot=snapshot
@@ -149,7 +149,7 @@ async def image(request: web.Request) -> web.Response:
 
     def compute(snapshot: Snapshot) -> tuple[Any, Any, Any, bool]:
         view = image_view(snapshot, digest, asked)
-        first = _first(view)
+        first = _deciding_claim(view)
         if first is None:
             return view, None, {"steps": []}, False
         view["file_state"] = snapshot.files.state(snapshot.chain, bytes.fromhex(first["file_hash"]))
@@ -160,13 +160,13 @@ async def image(request: web.Request) -> web.Response:
     return await show_page(request, "image.html", image=view, first=first, trail=trail, held=held)
 
 
-def _first(image: Any) -> Any | None:
+def _deciding_claim(image: Any) -> Any | None:
     """Return the oldest registration whose status equals the image's overall result, or None if that is unknown."""
     if image["result"] is None:
         return None
     kept = [claim for claim in image["claims"] if not claim["pruned"]]
-    alike = (item for item in kept if standing_view([item])["result"] == image["result"])
-    return next(alike, next(iter(kept), None))
+    same_status = (item for item in kept if standing_view([item])["result"] == image["result"])
+    return next(same_status, next(iter(kept), None))
 
 
 async def account(request: web.Request) -> web.Response:
@@ -234,10 +234,10 @@ async def search(request: web.Request) -> web.Response:
 
 async def static(request: web.Request) -> web.Response:
     """Serve a static file with unlimited caching, since its URL includes a hash of the content."""
-    found = static_files().get(request.match_info["name"])
-    if found is None:
+    file = static_files().get(request.match_info["name"])
+    if file is None:
         raise not_found("no-such-path", f"the explorer has no file {request.path}", got=request.path)
-    media_type, data = found
+    media_type, data = file
     return web.Response(
         body=data, content_type=media_type, charset="utf-8", headers={"Cache-Control": STATIC_CACHE}
     )

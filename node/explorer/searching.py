@@ -56,7 +56,7 @@ async def find(context: ApiContext, text: str) -> list[Found]:
         digest = bytes.fromhex(start)
         if pool.get_by_id(digest) is not None or pool.dropped(digest) is not None:
             return [Found(kind="statement", name=start)]
-    return await context.reader.view(lambda snapshot: list(islice(_beginning(snapshot, start), FOUND_MAX)))
+    return await context.reader.view(lambda snapshot: list(islice(_with_prefix(snapshot, start), FOUND_MAX)))
 
 
 def _named(snapshot: Snapshot, wanted: str) -> Iterator[Found]:
@@ -66,7 +66,7 @@ def _named(snapshot: Snapshot, wanted: str) -> Iterator[Found]:
             yield Found(kind="account", name=key.hex())
 
 
-def _beginning(snapshot: Snapshot, digits: str) -> Iterator[Found]:
+def _with_prefix(snapshot: Snapshot, digits: str) -> Iterator[Found]:
     """Yield the blocks, statements, images and keys that start with these digits. File hashes must be complete."""
     chain, seen = snapshot.chain, set[bytes]()
     first = bytes.fromhex(digits.ljust(DIGITS, "0"))

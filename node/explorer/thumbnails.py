@@ -52,13 +52,13 @@ def make_thumbnail(data: bytes) -> Thumbnail | None:
 def small_copy(pixels: Pixels) -> Thumbnail:
     """Encode pixels as a thumbnail, scaling them down to at most `SIDE_PIXELS` a side."""
     pixels = reduced(pixels, (4 * SIDE_PIXELS) ** 2)
-    picture = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
-    picture.thumbnail((SIDE_PIXELS, SIDE_PIXELS))
+    image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
+    image.thumbnail((SIDE_PIXELS, SIDE_PIXELS))
     buffer = io.BytesIO()
-    if max(picture.size) <= EXACT_SIDE_PIXELS:
-        picture.save(buffer, "PNG")
+    if max(image.size) <= EXACT_SIDE_PIXELS:
+        image.save(buffer, "PNG")
         return Thumbnail(buffer.getvalue(), "image/png")
-    picture.save(buffer, "JPEG", quality=JPEG_QUALITY)
+    image.save(buffer, "JPEG", quality=JPEG_QUALITY)
     return Thumbnail(buffer.getvalue(), "image/jpeg")
 
 

@@ -48,7 +48,7 @@ class PeerAdmin:
         save: Callable[[], Awaitable[None]],
     ) -> None:
         """`links` are the open connections, `end` closes one, and `save` stores the address book and bans."""
-        self._door = door
+        self._admission = door
         self._links = links
         self._end = end
         self._clock_ms = clock_ms
@@ -57,13 +57,13 @@ class PeerAdmin:
     @property
     def address_counts(self) -> tuple[int, int]:
         """The number of addresses in the address book, and how many of them have been connected to."""
-        new, tried = self._door.book.counts
+        new, tried = self._admission.book.counts
         return new + tried, tried
 
     @property
     def counts(self) -> PeerCounts:
         """Counters of offences, bans, evictions and feeler connections since the node started."""
-        return self._door.counts
+        return self._admission.counts
 
     def connections(self) -> Counter[str]:
         """Count the open connections by kind: `inbound`, or the `DialKind` of an outbound one."""
@@ -72,7 +72,7 @@ class PeerAdmin:
     def named(self) -> Sequence[NamedPeer]:
         """Return the status of each peer that the operator added manually."""
         connected = {link.endpoint for link in self._links.values()}
-        connected |= self._door.endpoints_of(link.node_key for link in self._links.values())
+        connected |= self._admission.endpoints_of(link.node_key for link in self._links.values())
         return [
             NamedPeer(
                 endpoint=entry.endpoint,
@@ -80,7 +80,7 @@ class PeerAdmin:
                 failures=entry.failures,
                 last_success_ms=entry.last_success_ms,
             )
-            for entry in sorted(self._door.book.manual(), key=lambda entry: entry.endpoint)
+            for entry in sorted(self._admission.book.manual(), key=lambda entry: entry.endpoint)
         ]
 
     async def add(self, host: str, port: int) -> bool:
@@ -90,7 +90,7 @@ class PeerAdmin:
             TooManyPeers: the limit on manual peers has been reached.
             StoreError: the change could not be saved.
         """
-        book = self._door.book
+        book = self._admission.book
         most = book.policy.manual
         if not book.is_manual((host, port)) and len(book.manual()) >= most:
             raise TooManyPeers(f"the limit of {most} named peers is reached; remove one first")
@@ -104,25 +104,27 @@ class PeerAdmin:
         The address may be the one that the peer listens on or the one that it connected from.
         """
         address = (host, port)
-        was_named = self._door.book.remove_manual(host, port)
-        meant = [link for link in self._links.values() if address in (link.endpoint, link.connection.remote)]
-        for link in meant:
+        was_named = self._admission.book.remove_manual(host, port)
+        matching = [
+            link for link in self._links.values() if address in (link.endpoint, link.connection.remote)
+        ]
+        for link in matching:
             self._end(link, Reason.DONE, "this node's operator ended the connection")
-        for known in {address, *(link.endpoint for link in meant)}:
-            self._door.book.forget(*known)  # or the dialer would reconnect at once
+        for known in {address, *(link.endpoint for link in matching)}:
+            self._admission.book.forget(*known)  # or the dialer would reconnect at once
         await self._save()
-        return was_named or bool(meant)
+        return was_named or bool(matching)
 
     def bans(self) -> Mapping[PeerPattern, Ban]:
         """Return the bans in force."""
-        return self._door.bans.active(self._clock_ms())
+        return self._admission.bans.active(self._clock_ms())
 
     async def ban(self, pattern: PeerPattern, reason: str, seconds: int) -> Ban:
         """Ban a node key, address or network and close its connections. Raises `StoreError` if saving fails."""
-        ban = self._door.bans.ban(
+        ban = self._admission.bans.ban(
             pattern, reason, now_ms=self._clock_ms(), ban_ms=seconds * 1_000, by_operator=True
         )
-        self._door.counts.bans[BY_OPERATOR] += 1
+        self._admission.counts.bans[BY_OPERATOR] += 1
         for link in list(self._links.values()):
             if pattern.matches(link.connection.remote[0], link.node_key):
                 self._end(link, Reason.BANNED, ban.reason)
@@ -131,6 +133,6 @@ class PeerAdmin:
 
     async def unban(self, pattern: PeerPattern) -> bool:
         """Lift a ban, and return whether it existed. Raises `StoreError` if saving fails."""
-        was_banned = self._door.bans.unban(pattern)
+        was_banned = self._admission.bans.unban(pattern)
         await self._save()
         return was_banned

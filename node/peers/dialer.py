@@ -77,11 +77,11 @@ class Dialer:
         self._clock_ms = clock_ms
         self._busy: dict[peer_entry.Endpoint, DialKind] = {}
         self._own: set[peer_entry.Endpoint] = set()
-        self._sight: object = None
+        self._last_state: object = None
         """The connections, pending attempts and address count at the last search, used to detect changes."""
-        self._looks = 0
+        self._searches = 0
         """Number of address book searches since the connections or addresses last changed."""
-        self._look_at = 0.0
+        self._search_at = 0.0
         self._first_outcomes: dict[peer_entry.Endpoint, WireError | None] = {}
         """The result of the first attempt to reach each configured peer: its error, or None on success."""
 
@@ -97,23 +97,23 @@ class Dialer:
         async with asyncio.TaskGroup() as attempts:
             while True:
                 try:
-                    while self._is_worth_a_look() and (dial := self._next()) is not None:
+                    while self._should_search() and (dial := self._next()) is not None:
                         self._busy[dial.endpoint] = dial.kind
                         attempts.create_task(self._dial(dial), name="dial {}:{}".format(*dial.endpoint))
                 except Exception:  # noqa: BLE001 - bad data from peers must not stop the dialer
                     _log.exception("internal error while choosing a peer to dial")
                 await asyncio.sleep(POLL_SECONDS)
 
-    def _is_worth_a_look(self) -> bool:
+    def _should_search(self) -> bool:
         """Return whether to search the address book now, and count the search. Backs off while nothing changes."""
         now = time.monotonic()
-        sight = tuple(self._hub.links), tuple(self._busy), len(self._book)
-        if sight != self._sight:
-            self._sight, self._looks = sight, 0
-        elif self._looks >= FRUITLESS_LOOKS and now < self._look_at:
+        state = tuple(self._hub.links), tuple(self._busy), len(self._book)
+        if state != self._last_state:
+            self._last_state, self._searches = state, 0
+        elif self._searches >= FRUITLESS_LOOKS and now < self._search_at:
             return False
-        self._looks += 1
-        self._look_at = now + QUIET_SECONDS
+        self._searches += 1
+        self._search_at = now + QUIET_SECONDS
         return True
 
     def outbound(self) -> list[Outbound]:
@@ -211,11 +211,11 @@ class Dialer:
         _log.log(level, "cannot connect to %s:%d: %s", *endpoint, error)
         self._book.on_failure(*endpoint, is_online=bool(self._hub.links))
         outcomes = [self._first_outcomes.get(item) for item in self._manual]
-        strangers = [
+        wrong_network = [
             item
             for item in outcomes
             if isinstance(item, HandshakeError) and item.reason == Reason.WRONG_NETWORK
         ]
         knows_others = any(entry.last_success_ms for entry in self._book.entries() if not entry.manual)
-        if is_new and self._manual and len(strangers) == len(self._manual) and not knows_others:
-            raise WrongNetworkPeers(strangers)
+        if is_new and self._manual and len(wrong_network) == len(self._manual) and not knows_others:
+            raise WrongNetworkPeers(wrong_network)

@@ -69,9 +69,9 @@ class EquivocationWatch:
 
     async def on_submitted(self, answers: Iterable[Submission]) -> None:
         """Check statements submitted through the HTTP API for equivocation."""
-        found = list(answers)
-        self.on_admitted(item.statement for item in found if item.queued and not item.known)
-        await self.on_refused((item.statement, item.refusal) for item in found if item.refusal is not None)
+        results = list(answers)
+        self.on_admitted(item.statement for item in results if item.queued and not item.known)
+        await self.on_refused((item.statement, item.refusal) for item in results if item.refusal is not None)
 
     async def on_refused(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
@@ -115,10 +115,16 @@ class EquivocationWatch:
         for statement in statements:
             self.found.on_statement(statement, height=height, now_ms=now_ms)
 
-    def _on_found(self, found: Equivocation) -> None:
+    def _on_found(self, evidence: Equivocation) -> None:
         _log.warning(
             "key %s signed two conflicting items for one position (%s %d): %s and %s; see "
             "docs/troubleshooting.md, 'Equivocation'",
-            *(found.key.hex(), found.kind, found.number, found.first.hex(), found.second.hex()),
+            *(
+                evidence.key.hex(),
+                evidence.kind,
+                evidence.number,
+                evidence.first.hex(),
+                evidence.second.hex(),
+            ),
         )
-        self.tell(found)
+        self.tell(evidence)

@@ -47,7 +47,7 @@ class AddressGossip:
         self._links = links
         self._clock_ms = clock_ms
         self._own_address = own_address
-        self._said_ms: int | None = None
+        self._warned_ms: int | None = None
 
     def on_connected(self, link: PeerLink) -> Sequence[Action]:
         """Send a new peer the time and this node's address.
@@ -60,13 +60,13 @@ class AddressGossip:
         if link.blocks_only:
             return actions
         if self._shares(link):
-            actions += self._own_news(link)
+            actions += self._advertise(link)
         if link.dialed is not None:
             link.allowance.on_asked()
             return [*actions, Send(link.id, GetAddresses())]
         return [*actions, *self._note_listener(link)]
 
-    def _own_news(self, link: PeerLink) -> Sequence[Action]:
+    def _advertise(self, link: PeerLink) -> Sequence[Action]:
         if self._own_address is None:
             return []
         host, port = self._own_address
@@ -81,9 +81,9 @@ class AddressGossip:
         if not port:
             return []
         host, now_ms = link.connection.remote[0], self._clock_ms()
-        told = Address(host=host, port=port, last_seen_ms=now_ms)
-        added = self._book.add_heard([told], source_host=host, now_ms=now_ms)
-        return self._pass_on(added, link)
+        address = Address(host=host, port=port, last_seen_ms=now_ms)
+        added = self._book.add_heard([address], source_host=host, now_ms=now_ms)
+        return self._forward(added, link)
 
     def on_get_addresses(self, link: PeerLink, _message: GetAddresses) -> Sequence[Action]:
         """Answer only an inbound peer's first `GetAddresses`, so that the address book cannot be harvested."""
@@ -96,12 +96,12 @@ class AddressGossip:
     def on_addresses(self, link: PeerLink, message: Addresses) -> Sequence[Action]:
         """Add the addresses that a peer sent in reply to `GetAddresses` to the address book."""
         if not link.blocks_only:
-            self._hear(link, message.addresses)
+            self._add_addresses(link, message.addresses)
         return []
 
     def on_share_addresses(self, link: PeerLink, message: ShareAddresses) -> Sequence[Action]:
         """Add unsolicited addresses to the address book, and forward the new ones."""
-        return [] if link.blocks_only else self._pass_on(self._hear(link, message.addresses), link)
+        return [] if link.blocks_only else self._forward(self._add_addresses(link, message.addresses), link)
 
     def on_clock(self, link: PeerLink, message: Clock) -> Sequence[Action]:
         """Compare an outbound peer's clock with this node's, and log a warning if the local clock seems wrong."""
@@ -110,16 +110,16 @@ class AddressGossip:
         now_ms = self._clock_ms()
         self._clocks.add(link.node_key, message.time_ms, now_ms)
         warning = self._clocks.warning()
-        if warning is not None and (self._said_ms is None or now_ms - self._said_ms >= CLOCK_SAY_MS):
-            self._said_ms = now_ms
+        if warning is not None and (self._warned_ms is None or now_ms - self._warned_ms >= CLOCK_SAY_MS):
+            self._warned_ms = now_ms
             _log.warning("%s", warning)
         return []
 
-    def _hear(self, link: PeerLink, addresses: Sequence[Address]) -> Sequence[Address]:
+    def _add_addresses(self, link: PeerLink, addresses: Sequence[Address]) -> Sequence[Address]:
         counted = link.allowance.take(addresses, time.monotonic())
         return self._book.add_heard(counted, source_host=link.connection.remote[0], now_ms=self._clock_ms())
 
-    def _pass_on(self, addresses: Sequence[Address], source: PeerLink) -> Sequence[Action]:
+    def _forward(self, addresses: Sequence[Address], source: PeerLink) -> Sequence[Action]:
         peers = {
             link.id: link.connection.remote[0]
             for link in self._links.values()

@@ -81,8 +81,8 @@ class PeerHub:
         self.relay = Relay(
             self.find_statement,
             counts=self.sync.counts,
-            room=self._room,
-            waits=self._waits,
+            room=self._intake_capacity,
+            waits=self._is_unconfirmed,
             clocks=self.sync.clocks,
         )
         self.links: dict[PeerId, PeerLink] = {}
@@ -119,7 +119,7 @@ class PeerHub:
         self._next_id, self._stopping = 0, False
         self._closing: set[asyncio.Task[None]] = set()
 
-    def _room(self) -> int:
+    def _intake_capacity(self) -> int:
         """Return how many statements may currently be on their way from peers to the mempool."""
         pool = self._runner.mempool.pool
         return max(ASKED_WHEN_FULL, pool.limits.statements - len(pool))
@@ -128,7 +128,7 @@ class PeerHub:
         """Find a statement by leaf hash in the mempool, the latest blocks or the administrators' votes."""
         return self._runner.intake.find(leaf) or self._recent.get(leaf) or self._runner.chain.votes.get(leaf)
 
-    def _waits(self, leaf: bytes) -> bool:
+    def _is_unconfirmed(self, leaf: bytes) -> bool:
         """Return whether a statement is still unconfirmed, and so worth announcing to peers."""
         return leaf in self._runner.mempool.pool or self._runner.chain.votes.get(leaf) is not None
 
@@ -259,8 +259,8 @@ class PeerHub:
                 self._door.on_offence(link, error.reason, error.message)
             _log.info("peer %s:%d ended: %s", *link.connection.remote, error)
             replaced = error.reason == Reason.DUPLICATE_CONNECTION
-            if replaced and (told := self._clones.on_replaced(link.node_key, time.monotonic())):
-                _log.warning("%s", told)
+            if replaced and (warning := self._clones.on_replaced(link.node_key, time.monotonic())):
+                _log.warning("%s", warning)
         finally:
             writer.cancel()
             await asyncio.wait((writer,))

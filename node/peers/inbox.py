@@ -156,7 +156,7 @@ class Inbox:
         fresh = [item for item in sifted.headers if self._chain.tree.get(item.hash) is None]
         checked = len(fresh) > HEADERS_CHECKED_ON_LOOP
         if checked:
-            good = await asyncio.to_thread(_seals_are_valid, fresh, self._chain.network_id)
+            good = await asyncio.to_thread(_signatures_are_valid, fresh, self._chain.network_id)
             if peer not in self._links:
                 return []
             if not good:
@@ -211,7 +211,7 @@ class Inbox:
         return self._gossip.on_clock(link, message)
 
 
-def _seals_are_valid(headers: Sequence[SealedHeader], network_id: bytes) -> bool:
+def _signatures_are_valid(headers: Sequence[SealedHeader], network_id: bytes) -> bool:
     return all(item.has_valid_seal(network_id) for item in headers)
 
 

@@ -170,14 +170,14 @@ class Peering:
         for link in self.hub.links.values():
             if link.dialed is not None:
                 self.book.on_alive(*link.dialed, now_ms)
-        picture = take_picture(self.book, self.bans, now_ms)
-        await self._runner.call(partial(save_picture, self._store, picture))
+        snapshot = take_picture(self.book, self.bans, now_ms)
+        await self._runner.call(partial(save_picture, self._store, snapshot))
 
     async def save_last(self) -> None:
         """Save the address book and bans at a clean shutdown, together with the anchor peers for the next start."""
-        picture = take_picture(self.book, self.bans, self._clock_ms(), self._last_anchors)
+        snapshot = take_picture(self.book, self.bans, self._clock_ms(), self._last_anchors)
         try:
-            await self._runner.call(partial(save_picture, self._store, picture))
+            await self._runner.call(partial(save_picture, self._store, snapshot))
         except StoreError as error:
             _log.warning("could not save the address book: %s", error)
 

@@ -79,7 +79,7 @@ class HubWork:
         self._perform = perform
         self.backlog = Backlog()
         self._flush_at = 0.0
-        self._told_last: PeerId = 0
+        self._last_announced_to: PeerId = 0
         self.equivocations = EquivocationWatch(
             chain=runner.chain, pool=runner.mempool.pool, found=sync.equivocations, now_ms=clock_ms
         )
@@ -92,11 +92,11 @@ class HubWork:
     async def run(self) -> None:
         """Connect received blocks, admit received statements and run the protocol timers, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._work_off(), name="peer hub work")
+            tasks.create_task(self._process_backlog(), name="peer hub work")
             tasks.create_task(self._tick(), name="peer hub tick")
             tasks.create_task(self._recover(), name="peer hub recovery")
 
-    async def _work_off(self) -> None:
+    async def _process_backlog(self) -> None:
         while True:
             blocks, statements = await self.backlog.take()
             try:
@@ -160,10 +160,10 @@ class HubWork:
         Do not call this while catching up, when the current administrators are unknown. Peers will announce
         the votes again.
         """
-        fair = [
+        candidates = [
             item for item, error in refused if not (isinstance(error, RuleViolation) and error.rule.punish)
         ]
-        votes = await self._runner.take_votes(fair)
+        votes = await self._runner.take_votes(candidates)
         self.announce_statements(votes)
         return votes
 
@@ -225,15 +225,15 @@ class HubWork:
     def _flush(self) -> None:
         """Send queued statement announcements to the next few peers in rotation, skipping busy ones."""
         self._flush_at = time.monotonic() + FLUSH_SECONDS
-        able = [
+        ready = [
             link.id for link in self._links.values() if not link.is_busy and self._relay.has_news(link.id)
         ]
         left = max(TOLD_AT_ONCE, len(self._links) // TOLD_SHARE)
-        for peer in sorted(able, key=lambda peer: (peer <= self._told_last, peer)):
-            news = self._relay.flush((peer,))
-            if news:
-                self._told_last = peer
-                self._perform(news)
+        for peer in sorted(ready, key=lambda peer: (peer <= self._last_announced_to, peer)):
+            actions = self._relay.flush((peer,))
+            if actions:
+                self._last_announced_to = peer
+                self._perform(actions)
                 left -= 1
             if not left:
                 break

@@ -21,7 +21,7 @@ class Announcers:
 
     def __init__(self, places: int, swap_seconds: float) -> None:
         """Allow `places` high-bandwidth peers, and at most one replacement every `swap_seconds`."""
-        self._places = places
+        self._slots = places
         self._swap_seconds = swap_seconds
         self._chosen: dict[PeerId, bool] = {}
         """Maps each chosen peer to whether it is outbound, ordered from least to most recent block delivery."""
@@ -35,12 +35,12 @@ class Announcers:
 
     def fill(self, peers: Iterable[tuple[PeerId, bool]]) -> list[tuple[PeerId, bool]]:
         """Fill the free high-bandwidth slots from `(peer, is_outbound)` pairs, preferring outbound peers."""
-        told = []
+        changes = []
         for peer, outbound in sorted(peers, key=lambda item: not item[1]):
-            if len(self._chosen) < self._places and peer not in self._chosen:
+            if len(self._chosen) < self._slots and peer not in self._chosen:
                 self._chosen = {peer: outbound, **self._chosen}
-                told.append((peer, True))
-        return told
+                changes.append((peer, True))
+        return changes
 
     def on_disconnected(self, peer: PeerId) -> bool:
         """Remove a peer, and return whether that freed a high-bandwidth slot."""
@@ -51,20 +51,20 @@ class Announcers:
         if peer in self._chosen:
             self._chosen[peer] = self._chosen.pop(peer)
             return []
-        if now < self._next_swap or not self._places:
+        if now < self._next_swap or not self._slots:
             return []
         self._next_swap = now + self._swap_seconds
-        told = []
-        if len(self._chosen) >= self._places:
-            oldest = self._oldest(keep_outbound=not outbound)
+        changes = []
+        if len(self._chosen) >= self._slots:
+            oldest = self._least_recent(keep_outbound=not outbound)
             if oldest is None:
                 return []
             del self._chosen[oldest]
-            told.append((oldest, False))
+            changes.append((oldest, False))
         self._chosen[peer] = outbound
-        return [*told, (peer, True)]
+        return [*changes, (peer, True)]
 
-    def _oldest(self, *, keep_outbound: bool) -> PeerId | None:
+    def _least_recent(self, *, keep_outbound: bool) -> PeerId | None:
         """Return the peer that delivered least recently. With `keep_outbound`, skip the only outbound peer."""
         spared = keep_outbound and sum(self._chosen.values()) == 1
         return next((peer for peer, outbound in self._chosen.items() if not (spared and outbound)), None)

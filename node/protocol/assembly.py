@@ -24,7 +24,7 @@ class BodyAssembly:
     def __init__(self, sealed: SealedHeader) -> None:
         self.sealed = sealed
         self.leaves: tuple[bytes, ...] | None = None
-        self._found: dict[bytes, Statement] = {}
+        self._collected: dict[bytes, Statement] = {}
         self._missing: dict[bytes, int] = {}
         """Maps each missing statement's leaf hash to its first index in the body, in body order."""
         self.byte_count = 0
@@ -87,7 +87,7 @@ class BodyAssembly:
 
     def _take(self, statement: Statement) -> None:
         del self._missing[statement.leaf]
-        self._found[statement.leaf] = statement
+        self._collected[statement.leaf] = statement
 
     def lacks(self, leaves: Iterable[bytes]) -> bool:
         """Return whether this body still lacks a statement with any of these leaf hashes."""
@@ -110,4 +110,4 @@ class BodyAssembly:
         """Return the assembled block, or None while statements are missing."""
         if self.leaves is None or self._missing:
             return None
-        return Block(self.sealed, Body(tuple(self._found[leaf] for leaf in self.leaves)))
+        return Block(self.sealed, Body(tuple(self._collected[leaf] for leaf in self.leaves)))

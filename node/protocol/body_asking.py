@@ -53,36 +53,38 @@ class BodyAsking:
     def schedule(self, now: float) -> list[Action]:
         """Request the lowest missing block bodies, as far as the download window and per-peer limits allow."""
         waiting = sum(ready.size_bytes for ready in self.downloads.ready.values())
-        room = self._limits.in_flight_per_peer
+        limit = self._limits.in_flight_per_peer
         free: dict[int, Iterator[HeaderNode]] = {}
-        able: list[tuple[int, int, PeerId, Iterator[HeaderNode]]] = []
+        candidates: list[tuple[int, int, PeerId, Iterator[HeaderNode]]] = []
         for peer, state in self._peers.items():
-            if len(state.in_flight) < room and (path := self.paths.path(state)) is not None:
+            if len(state.in_flight) < limit and (path := self.paths.path(state)) is not None:
                 # Peers on the same chain share an iterator, so requested bodies are skipped only once.
-                free[id(path)], own = tee(free.get(id(path)) or self._free(path))
-                able.append((state.stalls, len(state.in_flight), peer, own))
+                free[id(path)], own = tee(free.get(id(path)) or self._unrequested(path))
+                candidates.append((state.stalls, len(state.in_flight), peer, own))
         actions: list[Action] = []
-        while able and waiting <= self._limits.ready_bytes:
-            stalls, owed, peer, nodes = able.pop(able.index(min(able, key=lambda item: item[:3])))
+        while candidates and waiting <= self._limits.ready_bytes:
+            stalls, pending, peer, nodes = candidates.pop(
+                candidates.index(min(candidates, key=lambda item: item[:3]))
+            )
             node = next((item for item in nodes if self._may_ask(peer, item)), None)
             sealed = None if node is None else self._chain.sealed_header(node.hash)
             if sealed is None:
                 continue
             if sealed.header.body_root == EMPTY_BODY_ROOT and sealed.hash not in self.downloads:
                 download = self.downloads[sealed.hash] = Download(assembly=None)
-                actions.append(self._hand_out(download, Block(sealed, EMPTY_BODY), peer, now))
-                able.append((stalls, owed, peer, nodes))
+                actions.append(self._emit_block(download, Block(sealed, EMPTY_BODY), peer, now))
+                candidates.append((stalls, pending, peer, nodes))
                 continue
             download = self.downloads.begun(sealed)
             if download.assembly is None or not self._budget.has_room(download.assembly):
                 break
             self.downloads[sealed.hash] = download
             actions.append(self._ask(peer, download, download.assembly, now))
-            if owed + 1 < room:
-                able.append((stalls, owed + 1, peer, nodes))
+            if pending + 1 < limit:
+                candidates.append((stalls, pending + 1, peer, nodes))
         return actions
 
-    def _hand_out(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
+    def _emit_block(self, download: Download, block: Block, peer: PeerId, now: float) -> Action:
         """Mark a download as complete, and return the action that passes its block to the chain."""
         deadline = now + self._limits.body_timeout_max
         download.ready = ReadyBlock(deadline=deadline, size_bytes=download.size_bytes, peer=peer)
@@ -90,17 +92,17 @@ class BodyAsking:
         self._counts.blocks += 1
         return BlockReady(block, peer)
 
-    def _free(self, path: ChainPath) -> Iterator[HeaderNode]:
+    def _unrequested(self, path: ChainPath) -> Iterator[HeaderNode]:
         """Yield the blocks in a path's download window whose bodies have not been requested."""
-        return (node for node in path.window(self._limits.window_blocks) if self._is_free(node))
+        return (node for node in path.window(self._limits.window_blocks) if self._is_unrequested(node))
 
-    def _is_free(self, node: HeaderNode) -> bool:
+    def _is_unrequested(self, node: HeaderNode) -> bool:
         download = self.downloads.get(node.hash)
         return download is None or (download.owner is None and download.ready is None)
 
     def _may_ask(self, peer: PeerId, node: HeaderNode) -> bool:
         state = self._peers[peer]
-        return self._is_free(node) and node.hash not in state.in_flight and state.may_have(node)
+        return self._is_unrequested(node) and node.hash not in state.in_flight and state.may_have(node)
 
     def _ask(
         self,
@@ -156,13 +158,13 @@ class BodyAsking:
         """Cancel a peer's timed-out body requests, and return whether there were any."""
         late = [item for item, ask in state.in_flight.items() if ask.is_silent(now, state.clock)]
         if state.in_flight and not late:
-            late = self._too_long(peer, state, now)
+            late = self._overdue_body(peer, state, now)
         for block_hash in late:
             self._release(peer, block_hash)
             state.give_up(block_hash, self._limits)
         return bool(late)
 
-    def _too_long(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
+    def _overdue_body(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
         """Return the block hash of a peer's oldest pending request if the whole body is overdue.
 
         A large body that is slow but not yet overdue is released, so that other peers can send the rest.
@@ -177,12 +179,12 @@ class BodyAsking:
 
     def on_window(self, now: float) -> PeerId | None:
         """Find the peer that stalls the download window, release its requests to other peers, and return it."""
-        found = self._window.find(now)
-        if found is None:
+        stall = self._window.find(now)
+        if stall is None:
             return None
-        for block_hash in self._peers[found[0]].in_flight:
-            self._release(found[0], block_hash)
-        return found[0]
+        for block_hash in self._peers[stall[0]].in_flight:
+            self._release(stall[0], block_hash)
+        return stall[0]
 
     def _release(self, peer: PeerId, block_hash: bytes) -> None:
         """Allow a body assigned to `peer` to be requested elsewhere. A late reply is still accepted."""

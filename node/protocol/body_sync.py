@@ -44,7 +44,7 @@ class BodySync(BodyAsking):
         """Start assembling an announced block now if possible; otherwise leave it to the download schedule."""
         self._counts.announcements_known += node.has_body or node.hash in self.downloads.ready
         has_list = bool(message.leaves) or message.byte_count == 0
-        if not self._takes_announced(node):
+        if not self._assembles_now(node):
             return self.schedule(now)
         if not has_list:
             return self._ask_for_leaves(peer, node, sealed, now)
@@ -64,7 +64,7 @@ class BodySync(BodyAsking):
         if done := self._finish(download, peer, now):
             self._peers[peer].stalls = 0
             return done + self.schedule(now)
-        if not self._peers[peer].may_have(node) or self._is_waited_for(download, node.hash):
+        if not self._peers[peer].may_have(node) or self._has_pending_request(download, node.hash):
             return []
         return [self._ask(peer, download, assembly, now)]
 
@@ -80,14 +80,14 @@ class BodySync(BodyAsking):
             return self.schedule(now)
         return [self._ask_leaves(peer, sealed, now)]
 
-    def _is_waited_for(self, download: Download, block_hash: bytes) -> bool:
+    def _has_pending_request(self, download: Download, block_hash: bytes) -> bool:
         """Return whether a request for this block's statements, not just its leaf hashes, is pending."""
         if download.owner is None:
             return False
         ask = self._peers[download.owner].in_flight.get(block_hash)
         return ask is None or not ask.is_leaves
 
-    def _takes_announced(self, node: HeaderNode) -> bool:
+    def _assembles_now(self, node: HeaderNode) -> bool:
         """Return whether an announced block should be assembled now, ahead of the download schedule."""
         assemblies, ready = self.downloads.assemblies, self.downloads.ready
         return not (
@@ -112,9 +112,9 @@ class BodySync(BodyAsking):
         if ask is None or ask.start is None:
             return []
         self._answered(peer, message.block_hash)
-        assembly = _wanted(ask)
+        assembly = _assembly_of(ask)
         if assembly is None:
-            return self._go_on(peer, ask, now)
+            return self._continue_download(peer, ask, now)
         brings_leaves = assembly.leaves is None and (bool(message.leaves) or not message.byte_count)
         if not brings_leaves and (message.start != ask.start or not message.statements):
             detail = f"BodyChunk: expected statements from {ask.start} on, got {len(message.statements)}"
@@ -130,7 +130,7 @@ class BodySync(BodyAsking):
             return [blame(peer, error), *self.schedule(now)]
         self._counts.statements_fetched += len(statements)
         self._counts.block_bytes += sum(map(len, message.statements)) + leaves_bytes(len(message.leaves))
-        return self._go_on(peer, ask, now)
+        return self._continue_download(peer, ask, now)
 
     def on_leaves(self, peer: PeerId, message: Leaves, now: float) -> list[Action]:
         """Verify a body's leaf hashes against its header, then request missing statements or finish the block."""
@@ -139,7 +139,7 @@ class BodySync(BodyAsking):
         if ask is None or not ask.is_leaves:
             return []  # a late reply
         self._answered(peer, message.block_hash)
-        assembly = _wanted(ask)
+        assembly = _assembly_of(ask)
         if assembly is not None:
             try:
                 assembly.set_leaves(message.leaves, message.byte_count)
@@ -147,7 +147,7 @@ class BodySync(BodyAsking):
                 self.downloads.drop(message.block_hash)
                 return [blame(peer, error), *self.schedule(now)]
             assembly.fill(self._source)
-        return self._go_on(peer, ask, now)
+        return self._continue_download(peer, ask, now)
 
     def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
         """Add received statements to the partial block bodies that lack them. The caller checks payloads."""
@@ -166,7 +166,7 @@ class BodySync(BodyAsking):
                 actions += self._finish(download, peer, now)
         for block_hash, ask in answered.items():
             self._answered(peer, block_hash)
-            actions += self._go_on(peer, ask, now)
+            actions += self._continue_download(peer, ask, now)
         return actions + (self.schedule(now) if actions else [])
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
@@ -185,15 +185,15 @@ class BodySync(BodyAsking):
         for block_hash, ask in list(state.in_flight.items()):
             if not ask.leaves.isdisjoint(message.hashes):
                 self._answered(peer, block_hash)
-                actions += self._go_on(peer, ask, now, whole=True)
+                actions += self._continue_download(peer, ask, now, whole=True)
         return actions
 
-    def _go_on(self, peer: PeerId, ask: Ask, now: float, *, whole: bool = False) -> list[Action]:
+    def _continue_download(self, peer: PeerId, ask: Ask, now: float, *, whole: bool = False) -> list[Action]:
         """After a peer's reply, emit the block if it is complete, or request the rest unless another peer has the job.
 
         With `whole`, the rest is requested as a chunk, even if few statements are missing.
         """
-        state, assembly, download = self._peers[peer], _wanted(ask), ask.download
+        state, assembly, download = self._peers[peer], _assembly_of(ask), ask.download
         since = ask.since + state.clock.waited(ask.asked)
         state.on_answer(now, self._limits, asked=ask.asked, whole=assembly is not None and assembly.is_whole)
         if assembly is None or download is None:
@@ -212,7 +212,7 @@ class BodySync(BodyAsking):
             return []
         self._window.on_body()
         self._counts.statements_reused += assembly.reused
-        return [self._hand_out(download, block, peer, now)]
+        return [self._emit_block(download, block, peer, now)]
 
     # Feedback from the chain.
 
@@ -237,7 +237,7 @@ class BodySync(BodyAsking):
 
         Returns the peer that delivered the current tip, if that download is among those discarded.
         """
-        brought: PeerId | None = None
+        tip_source: PeerId | None = None
         wanted = {node.hash for node in self.paths.windows(self._peers.values())}
         for block_hash, download in list(self.downloads.items()):
             if ready := download.ready:
@@ -248,10 +248,10 @@ class BodySync(BodyAsking):
                 continue
             self.downloads.drop(block_hash)
             if ready is not None and block_hash == self._chain.tree.tip.hash:
-                brought = ready.peer
-        return brought
+                tip_source = ready.peer
+        return tip_source
 
 
-def _wanted(ask: Ask) -> BodyAssembly | None:
+def _assembly_of(ask: Ask) -> BodyAssembly | None:
     """Return the partial body that a request was for, or None if it has since been completed or discarded."""
     return None if ask.download is None else ask.download.assembly

@@ -49,11 +49,11 @@ class Downloads(dict[bytes, Download]):
 
     def __init__(self) -> None:
         super().__init__()
-        self.assemblies: Mapping[bytes, BodyAssembly] = _Part(self, attrgetter("assembly"))
+        self.assemblies: Mapping[bytes, BodyAssembly] = _AttributeView(self, attrgetter("assembly"))
         """Live view of the bodies still being assembled, by block hash."""
-        self.owners: Mapping[bytes, PeerId] = _Part(self, attrgetter("owner"))
+        self.owners: Mapping[bytes, PeerId] = _AttributeView(self, attrgetter("owner"))
         """Live view of the peer responsible for each requested body, by block hash."""
-        self.ready: Mapping[bytes, ReadyBlock] = _Part(self, attrgetter("ready"))
+        self.ready: Mapping[bytes, ReadyBlock] = _AttributeView(self, attrgetter("ready"))
         """Live view of the complete blocks waiting to be connected, by block hash."""
 
     def begun(self, sealed: SealedHeader) -> Download:
@@ -62,12 +62,12 @@ class Downloads(dict[bytes, Download]):
 
     def drop(self, block_hash: bytes) -> None:
         """Discard a download, so that later replies for it are ignored."""
-        found = self.pop(block_hash, None)
-        if found is not None:
-            found.assembly = None
+        download = self.pop(block_hash, None)
+        if download is not None:
+            download.assembly = None
 
 
-class _Part(Mapping[bytes, T], Generic[T]):
+class _AttributeView(Mapping[bytes, T], Generic[T]):
     """A live, read-only mapping from block hash to one attribute of `Download`, omitting None values."""
 
     def __init__(self, downloads: Downloads, pick: Callable[[Download], T | None]) -> None:
@@ -103,7 +103,7 @@ class _Part(Mapping[bytes, T], Generic[T]):
 
 
 class _Items(ItemsView[bytes, T]):
-    _mapping: _Part[T]
+    _mapping: _AttributeView[T]
 
     def __iter__(self) -> Iterator[tuple[bytes, T]]:
         return self._mapping.each()

@@ -73,19 +73,19 @@ class EquivocationLimits:
 
 DEFAULT_LIMITS = EquivocationLimits()
 
-_Place = tuple[EquivocationKind, int, bytes]
+_Position = tuple[EquivocationKind, int, bytes]
 """The position that a key signed twice: kind, height or sequence number, and parent hash."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Seen:
+class _SeenStatement:
     """A remembered statement. `height` is that of its block, or of the next block if it was unconfirmed."""
 
     id: bytes
     valid_until: int
     height: int
 
-    def stands_with(self, other: _Seen) -> bool:
+    def overlaps(self, other: _SeenStatement) -> bool:
         """Return whether each of two statements was still unexpired when the other was first seen."""
         return self.valid_until >= other.height and other.valid_until >= self.height
 
@@ -95,9 +95,9 @@ class Equivocations:
 
     def __init__(self, limits: EquivocationLimits = DEFAULT_LIMITS) -> None:
         self._limits = limits
-        self._keys: OrderedDict[bytes, dict[_Place, Equivocation]] = OrderedDict()
+        self._keys: OrderedDict[bytes, dict[_Position, Equivocation]] = OrderedDict()
         """Evidence by key, with the most recent offender last."""
-        self._seen: OrderedDict[tuple[bytes, int], _Seen] = OrderedDict()
+        self._seen: OrderedDict[tuple[bytes, int], _SeenStatement] = OrderedDict()
         """Recently seen statements, by author and sequence number."""
         self.counts = EquivocationCounts()
         self.on_found: Callable[[Equivocation], None] = lambda _found: None
@@ -113,7 +113,7 @@ class Equivocations:
 
     def all(self) -> Sequence[tuple[bytes, Sequence[Equivocation]]]:
         """Return each key with its recorded equivocations, most recent offender first."""
-        return [(key, tuple(found.values())) for key, found in reversed(self._keys.items())]
+        return [(key, tuple(evidence.values())) for key, evidence in reversed(self._keys.items())]
 
     # Blocks.
 
@@ -144,7 +144,7 @@ class Equivocations:
         `height` is that of the block containing the statement, or of the next block if it is unconfirmed.
         """
         held = self._conflict(statement, height)
-        return held is not None and self._has_room(statement.author, _place(statement))
+        return held is not None and self._has_room(statement.author, _position_of(statement))
 
     def on_statement(self, statement: Statement, *, height: int, now_ms: int) -> Equivocation | None:
         """Remember a verified statement, and return the equivocation it causes, if any. See `is_suspect` for `height`."""
@@ -178,14 +178,14 @@ class Equivocations:
             if seen is not None and seen.id == statement_id:
                 del self._seen[author, sequence]
 
-    def _conflict(self, statement: Statement, height: int) -> _Seen | None:
+    def _conflict(self, statement: Statement, height: int) -> _SeenStatement | None:
         """Return a different remembered statement with the same author and sequence, if their validity overlaps."""
         if statement.header.kind is Kind.CANCEL:
             return None
         seen = self._seen.get((statement.author, statement.sequence))
         if seen is None or seen.id == statement.id:
             return None
-        return seen if seen.stands_with(_seen(statement, height)) else None
+        return seen if seen.overlaps(_seen(statement, height)) else None
 
     def _remember(self, statement: Statement, height: int) -> None:
         key = (statement.author, statement.sequence)
@@ -199,29 +199,29 @@ class Equivocations:
 
     # Recording.
 
-    def _has_room(self, key: bytes, place: _Place) -> bool:
-        found = self._keys.get(key, {})
-        return place not in found and len(found) < self._limits.per_key
+    def _has_room(self, key: bytes, place: _Position) -> bool:
+        evidence = self._keys.get(key, {})
+        return place not in evidence and len(evidence) < self._limits.per_key
 
-    def _note(self, found: Equivocation) -> Equivocation | None:
-        place = (found.kind, found.number, found.parent)
-        if not self._has_room(found.key, place):
+    def _note(self, evidence: Equivocation) -> Equivocation | None:
+        place = (evidence.kind, evidence.number, evidence.parent)
+        if not self._has_room(evidence.key, place):
             return None
-        self._keys.setdefault(found.key, {})[place] = found
-        self._keys.move_to_end(found.key)
+        self._keys.setdefault(evidence.key, {})[place] = evidence
+        self._keys.move_to_end(evidence.key)
         while len(self._keys) > self._limits.keys:
             self._keys.popitem(last=False)
-        is_block = found.kind is EquivocationKind.BLOCK
+        is_block = evidence.kind is EquivocationKind.BLOCK
         self.counts = EquivocationCounts(
             blocks=self.counts.blocks + is_block, statements=self.counts.statements + (not is_block)
         )
-        self.on_found(found)
-        return found
+        self.on_found(evidence)
+        return evidence
 
 
-def _seen(statement: Statement, height: int) -> _Seen:
-    return _Seen(statement.id, statement.header.valid_until_height, height)
+def _seen(statement: Statement, height: int) -> _SeenStatement:
+    return _SeenStatement(statement.id, statement.header.valid_until_height, height)
 
 
-def _place(statement: Statement) -> _Place:
+def _position_of(statement: Statement) -> _Position:
     return EquivocationKind.STATEMENT, statement.sequence, b""

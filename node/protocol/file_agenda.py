@@ -31,7 +31,7 @@ RESTING_MAX: Final = 1_024
 
 
 @dataclass(slots=True)
-class _Rest:
+class _Retry:
     due: float
     tries: int
     left: int
@@ -42,36 +42,38 @@ class FileAgenda:
     """Schedules the blocks whose images are fetched next. Times are monotonic seconds."""
 
     def __init__(self) -> None:
-        self._news: list[tuple[float, int, int]] = []
+        self._new_blocks: list[tuple[float, int, int]] = []
         """New blocks awaiting their first search, as (due time, lowest height, highest height), all ascending."""
         self._ranges: list[tuple[int, int]] = []
         """Height ranges (lowest, highest) that are ready for their first search, with the newest range last."""
-        self._resting: dict[int, _Rest] = {}
+        self._retries: dict[int, _Retry] = {}
         self._tries: dict[int, int] = {}
         """Number of fruitless searches so far for each block being searched now, by height."""
 
     def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
         """Schedule new blocks for when the highest is `UPLOAD_SECONDS` old. Earlier blocks are due no later."""
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
-        self._news = [
-            (min(due, before), low, min(high, lowest - 1)) for before, low, high in self._news if low < lowest
+        self._new_blocks = [
+            (min(due, before), low, min(high, lowest - 1))
+            for before, low, high in self._new_blocks
+            if low < lowest
         ]
-        if self._news and due < self._news[-1][0] + NEWS_TOGETHER_SECONDS:
-            due, lowest, _ = self._news.pop()
-        self._news.append((due, lowest, highest))
+        if self._new_blocks and due < self._new_blocks[-1][0] + NEWS_TOGETHER_SECONDS:
+            due, lowest, _ = self._new_blocks.pop()
+        self._new_blocks.append((due, lowest, highest))
 
     def take_news(self, now: float) -> bool:
         """Queue the new blocks whose search is now due, and return whether there were any."""
-        ready = [item for item in self._news if item[0] <= now]
-        del self._news[: len(ready)]
+        ready = [item for item in self._new_blocks if item[0] <= now]
+        del self._new_blocks[: len(ready)]
         for _, lowest, highest in ready:
             self.on_blocks(lowest, highest)
         return bool(ready)
 
     def on_blocks(self, lowest: int, highest: int) -> None:
         """Queue a range of heights for an image search, replacing all entries from `lowest` upwards."""
-        for height in [height for height in self._resting if height >= lowest]:
-            del self._resting[height]
+        for height in [height for height in self._retries if height >= lowest]:
+            del self._retries[height]
         below = [(low, min(high, lowest - 1)) for low, high in self._ranges if low < lowest]
         if below and below[-1][1] == lowest - 1:
             lowest = below.pop()[0]
@@ -84,7 +86,7 @@ class FileAgenda:
         if not left or tries > TRIES_MAX:
             return
         pause = max(FIRST_PAUSE_SECONDS * 2**tries, SECONDS_PER_FILE * left)
-        self._rest(height, pause, tries=tries, left=left, now=now)
+        self._schedule_retry(height, pause, tries=tries, left=left, now=now)
 
     def leaves_time(self, height: int, *, missing: int, age: float, now: float) -> bool:
         """Postpone a block's search if its images may still be uploading, and return whether it was postponed.
@@ -92,37 +94,37 @@ class FileAgenda:
         Blocks are uploaded one after another, so the time allowed covers the missing files of all waiting
         blocks.
         """
-        coming = missing + sum(rest.left for rest in self._resting.values() if not rest.tries)
+        coming = missing + sum(rest.left for rest in self._retries.values() if not rest.tries)
         pause = min(SECONDS_PER_FILE * coming, PAUSE_SECONDS_MAX) - age
         if age < 0 or pause <= 0:
             return False
         self._tries.pop(height, None)
-        self._rest(height, pause, tries=0, left=missing, now=now)
+        self._schedule_retry(height, pause, tries=0, left=missing, now=now)
         return True
 
-    def _rest(self, height: int, pause: float, *, tries: int, left: int, now: float) -> None:
+    def _schedule_retry(self, height: int, pause: float, *, tries: int, left: int, now: float) -> None:
         due = now + min(pause, PAUSE_SECONDS_MAX)
-        known = self._resting.get(height)
+        known = self._retries.get(height)
         if known is None or known.due > due:
-            self._resting[height] = _Rest(due, tries, left)
-        while len(self._resting) > RESTING_MAX:
-            del self._resting[min(self._resting)]
+            self._retries[height] = _Retry(due, tries, left)
+        while len(self._retries) > RESTING_MAX:
+            del self._retries[min(self._retries)]
 
     def on_peer(self, now: float) -> None:
         """Make the retries of the newest blocks due now, because a new peer may have their missing files."""
-        for height in nlargest(NEWEST, self._resting):
-            self._resting[height].due = now
+        for height in nlargest(NEWEST, self._retries):
+            self._retries[height].due = now
 
     def forget(self, below: int) -> None:
         """Cancel the searches for all blocks below a height, because there is no disk space for their images."""
         self._ranges = [(max(low, below), high) for low, high in self._ranges if high >= below]
-        self._resting = {height: rest for height, rest in self._resting.items() if height >= below}
+        self._retries = {height: rest for height, rest in self._retries.items() if height >= below}
 
     def next_due(self, now: float) -> int | None:
         """Remove and return the highest block height whose retry is due, if any."""
-        height = max((height for height, rest in self._resting.items() if rest.due <= now), default=None)
+        height = max((height for height, rest in self._retries.items() if rest.due <= now), default=None)
         if height is not None:
-            self._tries[height] = self._resting.pop(height).tries
+            self._tries[height] = self._retries.pop(height).tries
         return height
 
     def next_range(self) -> tuple[int, int] | None:
@@ -138,5 +140,5 @@ class FileAgenda:
         """Return the time until the next search is due, or None if none is scheduled."""
         if self._ranges:
             return 0.0
-        times = [*(rest.due for rest in self._resting.values()), *(due for due, _, _ in self._news)]
+        times = [*(rest.due for rest in self._retries.values()), *(due for due, _, _ in self._new_blocks)]
         return min((max(due - now, 0.0) for due in times), default=None)

@@ -127,7 +127,7 @@ class _Request:
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _PartialFile:
     """The part received so far of a file that is too large for one reply."""
 
     place: Place
@@ -137,13 +137,13 @@ class _Part:
 
 
 @dataclass(slots=True, kw_only=True)
-class _Peer:
+class _FetchPeer:
     clock: AnswerClock
     next_request: int
     request: _Request | None = None
-    is_heard: bool = False
+    is_storing: bool = False
     """Whether the peer's last reply is still being stored. It gets no new request until `on_kept`."""
-    part: _Part | None = None
+    part: _PartialFile | None = None
     seconds: float = 0.0
     """Response time of the peer's last file request."""
 
@@ -162,7 +162,7 @@ class FileFetch:
         """`clocks` shares each peer's reply timing with block sync and statement relay."""
         self._clocks = {} if clocks is None else clocks
         self._limits = limits
-        self._peers: dict[PeerId, _Peer] = {}
+        self._peers: dict[PeerId, _FetchPeer] = {}
         self._searches: dict[Place, _Search] = {}
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
@@ -183,7 +183,7 @@ class FileFetch:
     def on_connected(self, peer: PeerId) -> None:
         """Add a peer that can be asked for files."""
         clock = self._clocks.get(peer) or AnswerClock()
-        self._peers[peer] = _Peer(clock=clock, next_request=self._limits.first_request)
+        self._peers[peer] = _FetchPeer(clock=clock, next_request=self._limits.first_request)
 
     def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
         """Remove a peer, and send its pending file requests to other peers."""
@@ -204,11 +204,11 @@ class FileFetch:
         if wanted.is_single:
             search.held = {peer: {0} for peer, state in self._peers.items() if not state.is_late}
             return self._ask(now)
-        search.questions = dict.fromkeys(self._some_peers(), now)
+        search.questions = dict.fromkeys(self._next_peers(), now)
         question = GetHeldFiles(block_hash=wanted.block_hash, start=wanted.start)
         return [*(Send(peer, question) for peer in search.questions), *self._ask(now)]
 
-    def _some_peers(self) -> Iterable[PeerId]:
+    def _next_peers(self) -> Iterable[PeerId]:
         """Return the next peers to ask which files they have, rotating through all responsive peers."""
         peers = [peer for peer, state in self._peers.items() if not state.is_late]
         first = self._turn % max(len(peers), 1)
@@ -238,7 +238,7 @@ class FileFetch:
         request, state.request = state.request, None
         if request is None:
             return [], None
-        state.is_heard = True
+        state.is_storing = True
         state.seconds = now - request.asked
         state.clock.on_answer(request.asked, now)
         if not request.is_late:
@@ -250,18 +250,18 @@ class FileFetch:
         search = self._searches.get(request.place)
         if search is None:
             return [], None
-        self._note(peer, state, request, message, search)
+        self._update_holdings(peer, state, request, message, search)
         got = {name: data for name, data in got.items() if request.files[name] in search.missing}
         for name in got:
             del search.missing[request.files[name]]
         return [], Delivery(wanted=search.wanted, files=got) if got else None
 
-    def _read(self, state: _Peer, request: _Request, message: Files) -> dict[bytes, bytes]:
+    def _read(self, state: _FetchPeer, request: _Request, message: Files) -> dict[bytes, bytes]:
         """Return a reply's complete files by hash. Raise `DecodeError` if they are not the requested files."""
         before, state.part = state.part, None
-        strangers = [name for name in message.files if name not in request.files]
-        if strangers:
-            raise DecodeError("Files.files", expected="files that were asked for", got=strangers[0].hex())
+        unrequested = [name for name in message.files if name not in request.files]
+        if unrequested:
+            raise DecodeError("Files.files", expected="files that were asked for", got=unrequested[0].hex())
         if message.size:
             return self._read_part(state, request, message, before)
         files = split_objects(message.data, max_objects=len(message.files), max_bytes=MAX_FILE_BYTES)
@@ -270,7 +270,7 @@ class FileFetch:
         return dict(_checked(name, data) for name, data in zip(message.files, files, strict=True))
 
     def _read_part(
-        self, state: _Peer, request: _Request, message: Files, before: _Part | None
+        self, state: _FetchPeer, request: _Request, message: Files, before: _PartialFile | None
     ) -> dict[bytes, bytes]:
         if len(message.files) != 1 or message.size > MAX_FILE_BYTES:
             got = f"{message.size} bytes, of {len(message.files)} files"
@@ -282,11 +282,13 @@ class FileFetch:
             raise DecodeError("Files.data", expected=f"the next {fitting} bytes", got=len(message.data))
         data = begun + message.data
         if len(data) < message.size:
-            state.part = _Part(request.place, request.files[name], name, data)
+            state.part = _PartialFile(request.place, request.files[name], name, data)
             return {}
         return dict((_checked(name, data),))
 
-    def _note(self, peer: PeerId, state: _Peer, request: _Request, message: Files, search: _Search) -> None:
+    def _update_holdings(
+        self, peer: PeerId, state: _FetchPeer, request: _Request, message: Files, search: _Search
+    ) -> None:
         """Record that the peer lacks the files that its reply skipped, and set the size of its next request."""
         order = list(request.files)
         last = order.index(message.files[-1]) if message.files else len(order)
@@ -298,7 +300,7 @@ class FileFetch:
         """Resume requests to a peer, now that the files it sent have been stored."""
         state = self._peers.get(peer)
         if state is not None:
-            state.is_heard = False
+            state.is_storing = False
         return self._ask(now)
 
     def on_tick(self, now: float) -> list[Action]:
@@ -338,21 +340,21 @@ class FileFetch:
         for search in order:
             for peer in sorted(search.held, key=lambda peer: self._peers[peer].seconds):
                 state = self._peers[peer]
-                if self._busy() >= self._limits.requests:
+                if self._busy_peers() >= self._limits.requests:
                     break
-                if state.request is None and not state.is_heard:
+                if state.request is None and not state.is_storing:
                     actions += self._ask_peer(peer, state, search, now)
         self._finish()
         return actions
 
-    def _busy(self) -> int:
+    def _busy_peers(self) -> int:
         """Count the peers with a pending request that has not timed out, or with a reply still being stored."""
         return sum(
-            state.is_heard or (state.request is not None and not state.is_late)
+            state.is_storing or (state.request is not None and not state.is_late)
             for state in self._peers.values()
         )
 
-    def _ask_peer(self, peer: PeerId, state: _Peer, search: _Search, now: float) -> Sequence[Action]:
+    def _ask_peer(self, peer: PeerId, state: _FetchPeer, search: _Search, now: float) -> Sequence[Action]:
         files, start, part = search.of(peer, state.next_request), 0, state.part
         if not files:
             return ()
@@ -372,9 +374,9 @@ class FileFetch:
             if search.missing and is_open:
                 continue
             del self._searches[place]
-            self._note_end(search)
+            self._record_result(search)
 
-    def _note_end(self, search: _Search) -> None:
+    def _record_result(self, search: _Search) -> None:
         """Record a finished list. A block is reported only after its last list, so that it is retried as a whole."""
         wanted, left = search.wanted, len(search.missing)
         got = len(wanted.missing) - left

@@ -155,22 +155,24 @@ class HeaderSync:
             state.presync = None  # these headers are already stored, or presync is disabled
             return Sifted(headers=tuple(headers), is_full=is_full)
         if state.presync is None:
-            below = self._lowest_known(headers)
+            below = self._stored_parent(headers)
             if below is None or below.chainwork + work >= self.worth_storing():
                 return Sifted(headers=tuple(headers), is_full=is_full)
             if not is_full:
                 return Sifted()  # the peer's whole chain has too little work
             headers = [item for item in headers if self._chain.tree.get(item.hash) is None]
             state.presync = Presync(below, self.worth_storing(), self._rules)
-        return self._look_twice(peer, state, state.presync, headers, now=now, now_ms=now_ms, is_full=is_full)
+        return self._continue_presync(
+            peer, state, state.presync, headers, now=now, now_ms=now_ms, is_full=is_full
+        )
 
-    def _lowest_known(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
+    def _stored_parent(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
         """Return the stored parent of the first header that is not in the block tree, if any."""
         tree = self._chain.tree
         fresh = next((item for item in headers if tree.get(item.hash) is None), None)
         return None if fresh is None else tree.get(fresh.header.previous)
 
-    def _look_twice(
+    def _continue_presync(
         self,
         peer: PeerId,
         state: SyncPeer,

@@ -97,7 +97,7 @@ class ChainPaths:
         states = tuple(peers)
         alive = {node for state in states for node in (state.best, state.shown)}
         self._paths = {goal: path for goal, path in self._paths.items() if goal in alive}
-        self._refused = {node: found for node, found in self._refused.items() if node in alive}
+        self._refused = {node: cached for node, cached in self._refused.items() if node in alive}
         for path in self.each(states):
             yield from path.window(self._limits.window_blocks)
 

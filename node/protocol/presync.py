@@ -133,9 +133,9 @@ class Presync:
         self._enough_work = enough_work
         self._rules = rules
         self._commitments = Commitments(rules.salt + start.hash, rules.limits.period)
-        self._line: deque[HeaderNode] = deque()
+        self._ancestors: deque[HeaderNode] = deque()
         """During the first pass, the recent ancestors needed to validate the next header."""
-        self._held: deque[SealedHeader] = deque()
+        self._buffered: deque[SealedHeader] = deque()
         """During the second pass, the headers buffered until enough later commitments have matched."""
         self._last_hash, self._work = start.hash, start.chainwork
         self.height = start.height
@@ -151,12 +151,12 @@ class Presync:
     @property
     def is_done(self) -> bool:
         """Whether the second pass has reached enough work and released all its headers."""
-        return self._releases_all and not self._held
+        return self._releases_all and not self._buffered
 
     @property
     def kept(self) -> tuple[int, int]:
         """The numbers of headers and of commitment bits in memory."""
-        return len(self._line) + len(self._held), len(self._commitments)
+        return len(self._ancestors) + len(self._buffered), len(self._commitments)
 
     def take(
         self, headers: Sequence[SealedHeader], *, is_full: bool, now_ms: int
@@ -171,12 +171,12 @@ class Presync:
             ChainEnded, ChainChanged: presync of this chain must be abandoned.
         """
         if self.is_second_pass:
-            return self._take_again(headers, is_full=is_full)
+            return self._take_second_pass(headers, is_full=is_full)
         if headers and headers[0].header.previous != self._last_hash:
             # An honest peer that has reorganised since the last request replies from an older locator entry.
             raise ChainChanged(f"expected a child of {self._last_hash.hex()}, got {headers[0].hash.hex()}")
         for sealed in headers:
-            self._look(sealed, now_ms)
+            self._check_first_pass(sealed, now_ms)
             if self._work >= self._enough_work:
                 self._begin_second_pass()
                 return ()
@@ -184,16 +184,16 @@ class Presync:
             raise ChainEnded(f"chainwork {self._work} of {self._enough_work} at height {self.height}")
         return ()
 
-    def _look(self, sealed: SealedHeader, now_ms: int) -> None:
+    def _check_first_pass(self, sealed: SealedHeader, now_ms: int) -> None:
         params, header = self._rules.params, sealed.header
-        parent = self._line[-1] if self._line else self.start
+        parent = self._ancestors[-1] if self._ancestors else self.start
         check_header(header, header_context(parent, params), params, self._rules.versions)
         check_time(header, params, now_ms=now_ms)
         node = child_node(parent, sealed)
-        self._line.append(node)
-        if len(self._line) > context_headers(params):
-            self._line.popleft()
-            self._line[0].parent = None
+        self._ancestors.append(node)
+        if len(self._ancestors) > context_headers(params):
+            self._ancestors.popleft()
+            self._ancestors[0].parent = None
         self._last_hash, self._work, self.height = node.hash, node.chainwork, node.height
         if self._commitments.is_due(node.height):
             if len(self._commitments) >= self._rules.limits.bits:
@@ -202,10 +202,12 @@ class Presync:
 
     def _begin_second_pass(self) -> None:
         self.is_second_pass = True
-        self._line.clear()
+        self._ancestors.clear()
         self._last_hash, self._work, self.height = self.start.hash, self.start.chainwork, self.start.height
 
-    def _take_again(self, headers: Sequence[SealedHeader], *, is_full: bool) -> tuple[SealedHeader, ...]:
+    def _take_second_pass(
+        self, headers: Sequence[SealedHeader], *, is_full: bool
+    ) -> tuple[SealedHeader, ...]:
         for sealed in headers:
             if sealed.header.previous != self._last_hash:
                 raise ChainChanged(f"expected a child of {self._last_hash.hex()}, got {sealed.hash.hex()}")
@@ -215,11 +217,11 @@ class Presync:
             if not self._releases_all and self._commitments.is_due(self.height):
                 self._compare(sealed.hash)
             self._releases_all = self._releases_all or self._work >= self._enough_work
-            self._held.append(sealed)
+            self._buffered.append(sealed)
         if not (is_full or self._releases_all):
             raise ChainChanged(f"expected chainwork {self._enough_work} again, got {self._work}")
         keep = 0 if self._releases_all else self._rules.limits.held_back
-        return tuple(self._held.popleft() for _ in range(max(len(self._held) - keep, 0)))
+        return tuple(self._buffered.popleft() for _ in range(max(len(self._buffered) - keep, 0)))
 
     def _compare(self, block_hash: bytes) -> None:
         if not self._commitments.agrees(block_hash):

@@ -69,7 +69,7 @@ UNBOUNDED: Final = 2**32
 
 
 @dataclass(slots=True)
-class _Group:
+class _Request:
     """One `GetStatements` request: its leaf hashes in order, and the time at which it was sent."""
 
     leaves: dict[bytes, None]
@@ -77,7 +77,7 @@ class _Group:
 
 
 @dataclass(slots=True)
-class _Peer:
+class _RelayPeer:
     known: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     sent: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     """Leaf hashes of the statements already sent to this peer."""
@@ -86,8 +86,8 @@ class _Peer:
     """Leaf hashes that this peer announced and that are waiting to be requested."""
     spare: dict[bytes, None] = field(default_factory=dict)
     """Leaf hashes that this peer announced but that were requested from another peer; it is the fallback."""
-    groups: list[_Group] = field(default_factory=list)
-    overdue: deque[_Group] = field(default_factory=partial(deque, maxlen=OVERDUE_GROUPS_MAX))
+    groups: list[_Request] = field(default_factory=list)
+    overdue: deque[_Request] = field(default_factory=partial(deque, maxlen=OVERDUE_GROUPS_MAX))
     """Requests to this peer that timed out. A late reply is still accepted."""
     stalls: int = 0
     blocks_only: bool = False
@@ -143,7 +143,7 @@ class Relay:
         self._limits = limits
         self.counts = counts or RelayCounts()
         self._clocks = {} if clocks is None else clocks
-        self._peers: dict[PeerId, _Peer] = {}
+        self._peers: dict[PeerId, _RelayPeer] = {}
         self._asked: dict[bytes, PeerId] = {}
         self._checking: dict[bytes, None] = {}
         """Leaf hashes of received statements that the mempool has not yet accepted or rejected."""
@@ -154,7 +154,7 @@ class Relay:
         """Add a peer and announce the whole mempool to it, unless the connection is `blocks_only`."""
         waiting = () if blocks_only else mempool
         clock = self._clocks.get(peer) or AnswerClock()
-        self._peers[peer] = _Peer(announce=dict.fromkeys(waiting), blocks_only=blocks_only, clock=clock)
+        self._peers[peer] = _RelayPeer(announce=dict.fromkeys(waiting), blocks_only=blocks_only, clock=clock)
         return self.flush((peer,))
 
     def on_disconnected(self, peer: PeerId, now: float) -> list[Action]:
@@ -175,18 +175,18 @@ class Relay:
             self._note_known(state, leaf)
             state.announce.pop(leaf, None)
             has_room = len(state.offers) + len(state.spare) < self._limits.offers_per_peer
-            if has_room and not self._is_here(leaf):
+            if has_room and not self._has_statement(leaf):
                 (state.spare if leaf in self._asked else state.offers)[leaf] = None
         return self._ask(peer, now)
 
     def on_get_statements(self, peer: PeerId, message: GetStatements) -> list[Action]:
         """Answer `GetStatements` with as many of the requested statements as fit in one message."""
         state = self._peers[peer]
-        found = [item for leaf in message.leaves if (item := self._source(leaf)) is not None]
-        if not found:
+        statements = [item for leaf in message.leaves if (item := self._source(leaf)) is not None]
+        if not statements:
             return [Send(peer, NotFound(missing=Missing.STATEMENT, hashes=message.leaves))]
-        answer = cut_statements([item.encode() for item in found])
-        for item in found[: len(answer.statements)]:
+        answer = cut_statements([item.encode() for item in statements])
+        for item in statements[: len(answer.statements)]:
             self.counts.statements_sent_again += item.leaf in state.sent
             self._note_sent(state, item.leaf)
             self._note_known(state, item.leaf)
@@ -207,7 +207,7 @@ class Relay:
         for statement in read.statements:
             self._note_known(state, statement.leaf)
             self.counts.statements_received += 1
-            self.counts.statements_repeated += self._is_here(statement.leaf)
+            self.counts.statements_repeated += self._has_statement(statement.leaf)
             if self._asked.get(statement.leaf) == peer or self._is_overdue(state, statement.leaf):
                 self._checking[statement.leaf] = None
                 actions.append(StatementReceived(statement, peer))
@@ -216,11 +216,11 @@ class Relay:
         self._on_answer(peer, state, {statement.leaf for statement in read.statements}, now)
         return [*actions, *self._ask(peer, now)]
 
-    def _is_overdue(self, state: _Peer, leaf: bytes) -> bool:
+    def _is_overdue(self, state: _RelayPeer, leaf: bytes) -> bool:
         """Return whether a statement is still missing and belongs to one of this peer's timed-out requests."""
-        return any(leaf in group.leaves for group in state.overdue) and not self._is_here(leaf)
+        return any(leaf in group.leaves for group in state.overdue) and not self._has_statement(leaf)
 
-    def _on_answer(self, peer: PeerId, state: _Peer, leaves: Collection[bytes], now: float) -> None:
+    def _on_answer(self, peer: PeerId, state: _RelayPeer, leaves: Collection[bytes], now: float) -> None:
         """Close the requests that a reply answers, and move their undelivered hashes to the front of the queue."""
         for group in self._close(state, lambda item: not item.leaves.keys().isdisjoint(leaves), now):
             self._release(peer, group.leaves)
@@ -233,7 +233,9 @@ class Relay:
                     for leaf in leaves:
                         offered.pop(leaf, None)
 
-    def _close(self, state: _Peer, is_answered: Callable[[_Group], bool], now: float) -> list[_Group]:
+    def _close(
+        self, state: _RelayPeer, is_answered: Callable[[_Request], bool], now: float
+    ) -> list[_Request]:
         """Remove the requests that a reply answers, and return those that had not already timed out."""
         late = next(filter(is_answered, state.overdue), None)
         groups = list(filter(is_answered, state.groups)) if late is None else [late]
@@ -256,7 +258,7 @@ class Relay:
         for statement in statements:
             self._checking.pop(statement.leaf, None)
 
-    def _is_here(self, leaf: bytes) -> bool:
+    def _has_statement(self, leaf: bytes) -> bool:
         return leaf in self._checking or self._source(leaf) is not None
 
     def on_accepted(self, statement: Statement) -> None:
@@ -273,7 +275,7 @@ class Relay:
                 state.known.pop(leaf, None)
                 self._announce(state, leaf)
 
-    def _announce(self, state: _Peer, leaf: bytes) -> None:
+    def _announce(self, state: _RelayPeer, leaf: bytes) -> None:
         if state.blocks_only:
             return
         state.announce[leaf] = None
@@ -317,19 +319,19 @@ class Relay:
                 actions.append(DropPeer(peer, "stalled", detail))
         return actions + self._ask_all(now)
 
-    def _is_late(self, state: _Peer, group: _Group, now: float) -> bool:
+    def _is_late(self, state: _RelayPeer, group: _Request, now: float) -> bool:
         return now - group.asked - state.clock.waited(group.asked) >= self._limits.request_timeout
 
     def holders(self, leaf: bytes) -> int:
         """Count the peers that have a statement or to which it has been announced."""
         return sum(leaf in state.known for state in self._peers.values())
 
-    def _note_sent(self, state: _Peer, leaf: bytes) -> None:
+    def _note_sent(self, state: _RelayPeer, leaf: bytes) -> None:
         state.sent[leaf] = None
         while len(state.sent) > self._limits.known_per_peer:
             state.sent.popitem(last=False)
 
-    def _note_known(self, state: _Peer, leaf: bytes) -> None:
+    def _note_known(self, state: _RelayPeer, leaf: bytes) -> None:
         state.known[leaf] = None
         while len(state.known) > self._limits.known_per_peer:
             state.known.popitem(last=False)
@@ -356,21 +358,21 @@ class Relay:
         actions: list[Action] = []
         while state.offers and len(state.groups) < self._limits.groups_per_peer:
             room = self._room() - len(self._asked) - len(self._checking)
-            wanted = self._free(state, min(self._limits.request_size, room))
+            wanted = self._take_offers(state, min(self._limits.request_size, room))
             if not wanted:
                 break
             self._asked.update(dict.fromkeys(wanted, peer))
-            state.groups.append(_Group(dict.fromkeys(wanted), now))
+            state.groups.append(_Request(dict.fromkeys(wanted), now))
             actions.append(Send(peer, GetStatements(leaves=tuple(wanted))))
         return actions
 
-    def _free(self, state: _Peer, size: int) -> list[bytes]:
+    def _take_offers(self, state: _RelayPeer, size: int) -> list[bytes]:
         """Dequeue up to `size` of a peer's announced hashes that are still missing and not requested elsewhere."""
-        found: list[bytes] = []
-        while state.offers and len(found) < size:
+        wanted: list[bytes] = []
+        while state.offers and len(wanted) < size:
             leaf, _ = state.offers.popitem(last=False)
             if leaf in self._asked:
                 state.spare[leaf] = None
-            elif not self._is_here(leaf):
-                found.append(leaf)
-        return found
+            elif not self._has_statement(leaf):
+                wanted.append(leaf)
+        return wanted

@@ -97,11 +97,11 @@ class ServedBodies:
 
     def get(self, block_hash: bytes) -> ServedBody | None:
         """Return an encoded body from the cache or the store, or None if this node does not have it."""
-        found = self._bodies.get(block_hash)
-        if found is None:
-            found = self.load(block_hash)
-            if found is not None:
-                self.keep(found)
+        body = self._bodies.get(block_hash)
+        if body is None:
+            body = self.load(block_hash)
+            if body is not None:
+                self.keep(body)
         else:
             self._bodies.move_to_end(block_hash)
-        return found
+        return body

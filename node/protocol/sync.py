@@ -334,7 +334,7 @@ class Synchronizer:
         first = self._bodies.forget_settled(now)
         if first is not None and first in self._peers:
             outbound = self._peers[first].outbound
-            actions += _tell(self._announcers.on_delivered(first, now, outbound=outbound))
+            actions += _announcement_modes(self._announcers.on_delivered(first, now, outbound=outbound))
         return actions + self._bodies.schedule(now)
 
     def on_tick(self, now: float) -> list[Action]:
@@ -350,9 +350,9 @@ class Synchronizer:
                 actions += self._stalled(peer, state, "a body")
         self._bodies.on_window(now)
         self._bodies.forget_settled(now)
-        return actions + self._seek(now) + self._bodies.schedule(now)
+        return actions + self._seek_checkpoint(now) + self._bodies.schedule(now)
 
-    def _seek(self, now: float) -> list[Action]:
+    def _seek_checkpoint(self, now: float) -> list[Action]:
         """Periodically request headers from all peers while none has shown the branch of a pending checkpoint."""
         call = self._chain.call
         if call is None or not call.is_away:
@@ -374,7 +374,7 @@ class Synchronizer:
 
     def _fill_announcers(self) -> list[Action]:
         peers = ((peer, state.outbound) for peer, state in self._peers.items())
-        return _tell(self._announcers.fill(peers))
+        return _announcement_modes(self._announcers.fill(peers))
 
     def _stalled(self, peer: PeerId, state: SyncPeer, what: str) -> list[Action]:
         state.stalls += 1
@@ -383,6 +383,6 @@ class Synchronizer:
         return [DropPeer(peer, "stalled", f"{state.stalls} requests timed out, the last for {what}")]
 
 
-def _tell(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:
+def _announcement_modes(changes: Iterable[tuple[PeerId, bool]]) -> list[Action]:
     """Return the `SendAnnouncements` actions that switch peers into or out of high-bandwidth mode."""
     return [Send(peer, SendAnnouncements(high_bandwidth=high)) for peer, high in changes]

@@ -39,7 +39,7 @@ def how_far_behind(tip: HeaderNode, paths: ChainPaths, peers: Iterable[SyncPeer]
     """Return how far the tip is behind the best chain that a peer has shown."""
     states = tuple(peers)
     shown = [(state.stalls == 0, paths.goal(state), state) for state in states if paths.can_follow(state)]
-    looked_at = (state.presync.height for state in states if state.presync is not None)
+    presync_heights = (state.presync.height for state in states if state.presync is not None)
     best, bodies = tip, 0
     candidates = [(prompt, node, state) for prompt, node, state in shown if node is not None]
     if candidates:
@@ -50,7 +50,7 @@ def how_far_behind(tip: HeaderNode, paths: ChainPaths, peers: Iterable[SyncPeer]
         height=max(best.height, tip.height),
         blocks=max(best.height - tip.height, 0),
         bodies=bodies,
-        checked_height=max(looked_at, default=0),
+        checked_height=max(presync_heights, default=0),
     )
 
 

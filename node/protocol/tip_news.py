@@ -12,13 +12,13 @@ class TipNews:
 
     def __init__(self, tip: bytes, least_seconds: float) -> None:
         """`tip` is the hash that peers already know; `least_seconds` is the minimum interval between reports."""
-        self._told = tip
+        self._reported_tip = tip
         self._least_seconds = least_seconds
         self._next = 0.0
 
     def is_due(self, tip: bytes, now: float) -> bool:
         """Return whether to report `tip` to peers now, and if so record it as reported. `now` is monotonic."""
-        if tip == self._told or now < self._next:
+        if tip == self._reported_tip or now < self._next:
             return False
-        self._told, self._next = tip, now + self._least_seconds
+        self._reported_tip, self._next = tip, now + self._least_seconds
         return True

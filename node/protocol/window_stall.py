@@ -47,7 +47,7 @@ class WindowStall:
             ask = self._peers[owner].in_flight.get(block_hash)
             is_full = path.is_longer_than(self._limits.window_blocks)
             patience = self.timeout if is_full else self._limits.body_timeout
-            if ask is not None and now - ask.since >= patience and self._others_could(path, owner):
+            if ask is not None and now - ask.since >= patience and self._has_other_source(path, owner):
                 if is_full:
                     self.timeout = min(2 * self.timeout, self._limits.window_timeout_max)
                 return owner, block_hash
@@ -59,7 +59,7 @@ class WindowStall:
         under_way = [block_hash for block_hash in missing if block_hash not in self._ready]
         return under_way[0] if under_way and all(item in self._asked for item in under_way) else None
 
-    def _others_could(self, path: ChainPath, owner: PeerId) -> bool:
+    def _has_other_source(self, path: ChainPath, owner: PeerId) -> bool:
         lowest = next(path.window(self._limits.window_blocks))
         return any(
             peer != owner

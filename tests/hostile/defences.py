@@ -131,7 +131,7 @@ DEFENCES: Final[dict[str, Change]] = {
     "continuity": removals.gaps_pass,
     "parents": removals.orphans_are_adopted,
     "seals": together(
-        patched("node.chainstate", check_seal=nothing), patched("node.hub_inbox", _seals_are_valid=yes)
+        patched("node.chainstate", check_seal=nothing), patched("node.hub_inbox", _signatures_are_valid=yes)
     ),
     "authority": patched("node.chainstate", check_sealer=nothing),
     "median-time": removals.context_follows("median_time_ms"),

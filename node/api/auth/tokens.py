@@ -40,7 +40,7 @@ class Scope(StrEnum):
     """Allows only the admin routes, like the token in the file `admin-token`, and from the same addresses."""
 
 
-_OPENS: Final = {
+_SUFFICIENT_SCOPES: Final = {
     Scope.READ: {Scope.READ, Scope.SUBMIT},
     Scope.SUBMIT: {Scope.SUBMIT},
     Scope.ADMIN: {Scope.ADMIN},
@@ -72,19 +72,19 @@ class Tokens:
     def open(self, authorization: str, needed: Scope) -> bool:
         """Return whether an Authorization header carries a named token whose scope covers `needed`."""
         given = given_token(authorization)
-        found = None if given is None else self._find(given)
-        return found is not None and found.scope in _OPENS[needed]
+        token = None if given is None else self._find(given)
+        return token is not None and token.scope in _SUFFICIENT_SCOPES[needed]
 
     def signer(self, authorization: str) -> LedgerKey | None:
         """Return the signing key attached to the token in an Authorization header, or None if there is none."""
         given = given_token(authorization)
-        found = None if given is None else self._find(given)
-        if given is None or found is None or found.signer is None:
+        token = None if given is None else self._find(given)
+        if given is None or token is None or token.signer is None:
             return None
         try:
-            return found.signer.open(given)
+            return token.signer.open(given)
         except ValueError as error:
-            _log.warning("token %s cannot sign: %s", found.name, error)
+            _log.warning("token %s cannot sign: %s", token.name, error)
             return None
 
     def _find(self, given: bytes) -> NamedToken | None:
@@ -95,7 +95,7 @@ class Tokens:
         except FileNotFoundError:
             return None
         if changed_ns != self._seen_ns:
-            self._known = {found.digest: found for found in self._readable()}
+            self._known = {token.digest: token for token in self._readable()}
             self._seen_ns = changed_ns
         return self._known.get(sha256(given))
 

@@ -31,10 +31,10 @@ def tagged(response: web.Response) -> web.Response:
 
 def unless_known(request: web.Request, response: web.StreamResponse) -> web.StreamResponse:
     """Return 304 Not Modified if the request's If-None-Match has the response's ETag, and otherwise the response."""
-    asked, tag = request.headers.get("If-None-Match"), response.headers.get("ETag")
-    if asked is None or tag is None or response.status != web.HTTPOk.status_code:
+    if_none_match, tag = request.headers.get("If-None-Match"), response.headers.get("ETag")
+    if if_none_match is None or tag is None or response.status != web.HTTPOk.status_code:
         return response
-    known = {item.strip().removeprefix("W/") for item in asked.split(",")}
+    known = {item.strip().removeprefix("W/") for item in if_none_match.split(",")}
     if tag not in known and "*" not in known:
         return response
     return web.Response(

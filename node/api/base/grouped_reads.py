@@ -29,13 +29,13 @@ class GroupedReads(Generic[Q, A]):
         """`read` takes a batch of queries and returns, in order, a result or an exception for each."""
         self._executor = executor
         self._read = read
-        self._quick = 0
+        self._fast_reads = 0
         self._waiting: list[tuple[Q, asyncio.Future[A]]] = []
         self._is_under_way = False
 
     def expect_slow(self) -> None:
         """Go back to reading in the executor until reads prove fast again. Call this when the data has changed."""
-        self._quick = 0
+        self._fast_reads = 0
 
     async def ask(self, question: Q) -> A:
         """Add a query to the next batch, and wait for its result."""
@@ -53,7 +53,7 @@ class GroupedReads(Generic[Q, A]):
         if not group:
             return
         questions = [question for question, _ in group]
-        if self._quick < QUICK_BEFORE:
+        if self._fast_reads < QUICK_BEFORE:
             reading = loop.run_in_executor(self._executor, self._read_timed, questions)
         else:
             reading = loop.create_future()
@@ -61,16 +61,16 @@ class GroupedReads(Generic[Q, A]):
                 reading.set_result(self._read_timed(questions))
             except Exception as error:  # noqa: BLE001 - pass it on, as the executor would
                 reading.set_exception(error)
-        reading.add_done_callback(lambda done: self._tell(loop, group, done))
+        reading.add_done_callback(lambda done: self._deliver_results(loop, group, done))
 
     def _read_timed(self, questions: Sequence[Q]) -> Sequence[A | Exception]:
         started = time.perf_counter()
         answers = self._read(questions)
         is_quick = time.perf_counter() - started < QUICK_SECONDS * len(questions)
-        self._quick = self._quick + len(questions) if is_quick else 0
+        self._fast_reads = self._fast_reads + len(questions) if is_quick else 0
         return answers
 
-    def _tell(
+    def _deliver_results(
         self,
         loop: asyncio.AbstractEventLoop,
         group: Sequence[tuple[Q, asyncio.Future[A]]],

@@ -64,27 +64,27 @@ class ManifestIndex:
     def catch_up(self) -> bool:
         """Index a limited number of new images, and return whether the index is now up to date."""
         with self._lock:
-            room = MANIFESTS_PER_STEP
+            remaining = MANIFESTS_PER_STEP
             for folder, changed in self._changed():
                 new = self._new_files(folder)
-                self._add([_rows_of(digest, f"{folder}/{digest.hex()}") for digest in new[:room]])
-                if len(new) > room:
+                self._add([_rows_of(digest, f"{folder}/{digest.hex()}") for digest in new[:remaining]])
+                if len(new) > remaining:
                     return False
-                room -= len(new)
+                remaining -= len(new)
                 if time.time_ns() - changed > SETTLED_NS:
                     self._seen[folder] = changed
             return self._remote is None or self._catch_up_remote(self._remote)
 
     def _catch_up_remote(self, remote: BucketFiles) -> bool:
-        room = FILES_PER_STEP
+        remaining = FILES_PER_STEP
         for first, changes in enumerate(list(remote.index.changes)):
             if self._seen_remote.get(first) != changes:
                 new = self._unknown(first, remote.index.stored(first, before_s=math.inf))
-                files = ((digest, remote.get(digest)) for digest in new[:room])
+                files = ((digest, remote.get(digest)) for digest in new[:remaining])
                 self._add([_rows_in(digest, data) for digest, data in files if data is not None])
-                if len(new) > room:
+                if len(new) > remaining:
                     return False
-                room -= len(new)
+                remaining -= len(new)
                 self._seen_remote[first] = changes
         return True
 
@@ -180,11 +180,11 @@ def _rows_of(digest: bytes, path: str) -> bytes:
 
 
 def _rows_in(digest: bytes, data: bytes) -> bytes:
-    found = manifest_of(data)
-    if found is None:
+    manifest = manifest_of(data)
+    if manifest is None:
         return digest.ljust(ROW_BYTES, b"\0")
-    start = digest + _key(found[1].id)
-    values = (value for algorithm, value in found[1].bindings if algorithm == FINGERPRINT)
+    start = digest + _key(manifest[1].id)
+    values = (value for algorithm, value in manifest[1].bindings if algorithm == FINGERPRINT)
     units = [unit for value in values for unit in read_units(value) if is_searchable(unit)]
     return b"".join(start + unit for unit in units[:UNITS_MAX]) or start.ljust(ROW_BYTES, b"\0")
 

@@ -282,5 +282,5 @@ def storage_unavailable(error: StorageUnavailable) -> ApiProblem:
 
 def media_type(data: bytes) -> str:
     """Return the media type of a stored file, or `application/octet-stream` if it is not a known image format."""
-    found = format_of(data)
-    return "application/octet-stream" if found is None else found.media_type
+    image_format = format_of(data)
+    return "application/octet-stream" if image_format is None else image_format.media_type

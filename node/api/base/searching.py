@@ -53,16 +53,16 @@ def judge_missing(snapshot: Snapshot, search: Search | None) -> Judgement:
 
 def not_registered(snapshot: Snapshot, digest: bytes, search: Search | None) -> ApiProblem:
     """Return the 404 `not-registered` error for a hash that is not on the chain."""
-    found = judge_missing(snapshot, search)
+    judgement = judge_missing(snapshot, search)
     return ApiProblem(
         404,
         "not-registered",
-        found.headline,
+        judgement.headline,
         expected="the hash of a registered image",
         got=digest.hex(),
         more={
-            "result": found.result.value,
-            "reasons": [reason.text for reason in found.reasons],
-            "searched": None if found.search is None else found.search.facts(),
+            "result": judgement.result.value,
+            "reasons": [reason.text for reason in judgement.reasons],
+            "searched": None if judgement.search is None else judgement.search.facts(),
         },
     )

@@ -130,9 +130,9 @@ class SnapshotReader:
         self._executor = ThreadPoolExecutor(READER_THREADS, thread_name_prefix="api-read")
         self._transfers = ThreadPoolExecutor(TRANSFER_THREADS, thread_name_prefix="api-transfer")
         self._quick = ThreadPoolExecutor(1, thread_name_prefix="api-look")
-        self._looks = GroupedReads(self._quick, self._look_all)
+        self._fast_reads = GroupedReads(self._quick, self._run_fast_batch)
         self._tip = chain.tree.tip
-        self._sealed_tip: SealedHeader | None = None
+        self._tip_header: SealedHeader | None = None
 
     async def view(self, compute: Callable[[Snapshot], T]) -> T:
         """Call `compute` with a snapshot of the current chain in a reader thread, and return its result.
@@ -148,9 +148,9 @@ class SnapshotReader:
         """Like `view`, but on the fast, batched read path. Return None if `compute` calls `Snapshot.take_time`."""
         if self._chain.tree.tip is not self._tip:
             self._tip = self._chain.tree.tip
-            self._looks.expect_slow()  # the first read after a block may have to build an index filter
+            self._fast_reads.expect_slow()  # the first read after a block may have to build an index filter
         try:
-            return cast("T | None", await self._looks.ask(compute))
+            return cast("T | None", await self._fast_reads.ask(compute))
         except DecodeError as error:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
@@ -166,17 +166,17 @@ class SnapshotReader:
         with self._snapshot(is_quick=False) as snapshot:
             return compute(snapshot)
 
-    def _look_all(self, group: Sequence[Callable[[Snapshot], object]]) -> list[object]:
+    def _run_fast_batch(self, group: Sequence[Callable[[Snapshot], object]]) -> list[object]:
         """Run a batch of fast queries on one snapshot. Each result is a value, an exception, or None if too slow."""
         with self._snapshot(is_quick=True) as snapshot:
-            return [_look(compute, snapshot) for compute in group]
+            return [_run_fast(compute, snapshot) for compute in group]
 
     @contextmanager
     def _snapshot(self, *, is_quick: bool) -> Iterator[Snapshot]:
         with self._chain.snapshot() as chain:
-            tip = self._sealed_tip
+            tip = self._tip_header
             if tip is None or tip.hash != chain.tip_hash():
-                tip = self._sealed_tip = chain.sealed_header(chain.tip_hash())
+                tip = self._tip_header = chain.sealed_header(chain.tip_hash())
             if tip is None:
                 raise RowDamaged("header of the tip")
             yield Snapshot(
@@ -199,7 +199,7 @@ class SnapshotReader:
         self._executor.shutdown()
 
 
-def _look(compute: Callable[[Snapshot], object], snapshot: Snapshot) -> object:
+def _run_fast(compute: Callable[[Snapshot], object], snapshot: Snapshot) -> object:
     try:
         return compute(snapshot)
     except TakesTime:

@@ -32,8 +32,10 @@ Waiting = Sequence[tuple[Statement, Statement | None]]
 def waiting_batches(context: ApiContext) -> Waiting:
     """Return the mempool's image batches. Call this before taking a snapshot, so that none is missed in between."""
     pool = context.node.pool
-    found = (pool.get(leaf) for leaf in pool.leaves())
-    return [(item, pool.get_by_id(item.header.batch.model)) for item in found if item and item.header.batch]
+    statements = (pool.get(leaf) for leaf in pool.leaves())
+    return [
+        (item, pool.get_by_id(item.header.batch.model)) for item in statements if item and item.header.batch
+    ]
 
 
 @dataclass(frozen=True)

@@ -185,10 +185,10 @@ class ApiContext:
     def pooled_batches(self, *, public: bool = True) -> list[bytes]:
         """Return the encoded payloads of the mempool's public image batches, or of its private ones."""
         pool = self.node.pool
-        found = (pool.get(leaf) for leaf in pool.leaves())
+        statements = (pool.get(leaf) for leaf in pool.leaves())
         return [
             item.payload
-            for item in found
+            for item in statements
             if item is not None and item.header.batch is not None and item.header.batch.public is public
         ]
 

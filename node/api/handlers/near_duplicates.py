@@ -56,10 +56,10 @@ async def search_near_duplicates(
     nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
 
     async def examine(item: Candidate) -> Candidate:
-        found = await compare_registered(
+        comparison = await compare_registered(
             context, pixels, file_hash=item.file_hash, pixel_hash=item.pixel_hash
         )
-        return replace(item, comparison=found)
+        return replace(item, comparison=comparison)
 
     return NearDuplicates(best=await choose(nominated, examine), scanned=scanned)
 
@@ -71,10 +71,10 @@ async def compare_registered(
 
     def work() -> Comparison | None:
         data = None if context.objects is None else context.objects.get(file_hash)
-        found = compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
-        if found is None and context.references is not None:
+        comparison = compare_file(pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
+        if comparison is None and context.references is not None:
             return context.references.compare(pixels, file_hash)
-        return found
+        return comparison
 
     return await context.uploads.work(work)
 
@@ -82,9 +82,9 @@ async def compare_registered(
 def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:
     """Return the candidates with the nearest perceptual hashes, except pruned ones, and the number searched."""
     wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
-    found, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
+    nearest, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
     candidates = []
-    for near in found:
+    for near in nearest:
         batch = snapshot.batches.open(snapshot.chain, near.place.place)
         if batch is not None:
             record, reading = batch.records[near.place.record], readings[near.wanted]

@@ -83,18 +83,20 @@ async def post_evidence(request: web.Request) -> web.Response:
 
 def _prove_all(snapshot: Snapshot, files: ProofFiles, digests: list[bytes]) -> list[list[bytes] | None]:
     """Return each hash's proof files, oldest first, or None for a hash that the client must request separately."""
-    found: list[list[bytes] | None] = []
-    room = PROOF_BYTES_MAX
+    results: list[list[bytes] | None] = []
+    bytes_left = PROOF_BYTES_MAX
     for digest in digests:
         places = snapshot.chain.claims_of_pixels(digest, limit=CLAIMS_PROVEN_MAX)
         places = places or snapshot.chain.claims_of_file(digest, limit=CLAIMS_PROVEN_MAX)
         proofs: list[bytes] | None = []
         try:
             proofs = (
-                [files.prove(snapshot.chain, place, linked=False) for place in places] if room > 0 else None
+                [files.prove(snapshot.chain, place, linked=False) for place in places]
+                if bytes_left > 0
+                else None
             )
         except EvidenceUnavailable:
             proofs = None
-        room -= sum(map(len, proofs or ()))
-        found.append(proofs)
-    return found
+        bytes_left -= sum(map(len, proofs or ()))
+        results.append(proofs)
+    return results

@@ -207,11 +207,11 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
     return web.json_response({"ids": [item.hex() for item in ids]})
 
 
-async def _about_image(context: ApiContext, compute: Callable[[Snapshot, Search | None], T]) -> T:
+async def _query_image(context: ApiContext, compute: Callable[[Snapshot, Search | None], T]) -> T:
     """Run an image query on the fast read path, or else in a reader thread with the facts for a "not found"."""
-    found = await context.reader.look(lambda snapshot: compute(snapshot, None))
-    if found is not None:
-        return found
+    result = await context.reader.look(lambda snapshot: compute(snapshot, None))
+    if result is not None:
+        return result
     search = search_of(context.node)
     return await context.reader.view(lambda snapshot: compute(snapshot, search))
 
@@ -219,7 +219,7 @@ async def _about_image(context: ApiContext, compute: Callable[[Snapshot, Search 
 async def get_image(request: web.Request) -> web.Response:
     """Handle `GET /v1/images/{hash}`: return every registration of a pixel hash or file hash."""
     digest, file_only = path_hash(request, "hash"), query_flag(request, "file_only", default=False)
-    text = await _about_image(
+    text = await _query_image(
         context_of(request),
         lambda snapshot, search: image_json(snapshot, digest, search, file_only=file_only),
     )
@@ -271,7 +271,7 @@ async def get_evidence(request: web.Request) -> web.Response:
         except EvidenceUnavailable as error:
             raise not_found(error.code, error.diagnostics(), got=digest.hex()) from error
 
-    proof = await _about_image(context, build)
+    proof = await _query_image(context, build)
     # Enforce only version 1: released explorer pages use `version=2` for any proof with a checkpoint chain.
     if "version" in request.query and not linked and (needed := read_version(proof)) > version:
         raise ApiProblem(

@@ -94,11 +94,11 @@ async def post_matches_by_content(request: web.Request) -> web.Response:
         )
     data = await read_body(request, context.config.read_body_seconds)
     async with context.uploads.turn(data):
-        found = await _originals(context, data)
+        matches = await _originals(context, data)
     hint, algorithm = request.query.get("hintValue"), request.query.get("hintAlg")
     if hint is not None and algorithm in ALGORITHMS:
-        found += await _with_binding(context, algorithm, hint)
-    return await _name(context, found, limit)
+        matches += await _with_binding(context, algorithm, hint)
+    return await _matches_response(context, matches, limit)
 
 
 async def get_manifest(request: web.Request) -> web.Response:
@@ -113,8 +113,8 @@ async def get_manifest(request: web.Request) -> web.Response:
 
     def find() -> bytes | None:
         held = (objects.get(digest) for digest in registered)
-        found = (manifest_of(data) for data in held if data is not None)
-        return next((item[0] for item in found if item is not None), None)
+        manifests = (manifest_of(data) for data in held if data is not None)
+        return next((item[0] for item in manifests if item is not None), None)
 
     store = await context.reader.run(find)
     if store is None:
@@ -128,7 +128,7 @@ async def _by_binding(request: web.Request, algorithm: object, value: object) ->
     check_algorithm(algorithm)
     if algorithm == TRUSTMARK:
         held_objects(request)
-    return await _name(context, await _with_binding(context, algorithm, value), limit)
+    return await _matches_response(context, await _with_binding(context, algorithm, value), limit)
 
 
 def _limit(request: web.Request) -> int:
@@ -195,16 +195,16 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
         image = await work(lambda: examine_image(data, "image"))
     except ImageRejected as error:
         raise bad_request("body", expected="an image", got=error.got) from error
-    found, pixels = await context.reader.view(lambda snapshot: _exact(snapshot, image)), image.pixels
-    if found or pixels is None:
-        return found
+    matches, pixels = await context.reader.view(lambda snapshot: _exact(snapshot, image)), image.pixels
+    if matches or pixels is None:
+        return matches
     readings = await work(image.readings)
     wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
     near = await context.reader.view(lambda snapshot: _near(snapshot, wanted))
-    found = await _without_different(context, pixels, near)
-    watermark = None if found else await work(lambda: read_watermark(data, pixels))
+    matches = await _without_different(context, pixels, near)
+    watermark = None if matches else await work(lambda: read_watermark(data, pixels))
     if watermark is None:
-        return found
+        return matches
     named = await _with_watermark(context, watermark.code, round(100 * (1 - watermark.errors)))
     return await _without_different(context, pixels, named)
 
@@ -214,10 +214,10 @@ async def _without_different(context: ApiContext, pixels: Pixels, nominated: lis
     distinct = {match.file_hash: match for match in nominated}
     kept = []
     for match in list(distinct.values())[:COMPARED_MAX]:
-        found = await compare_registered(
+        comparison = await compare_registered(
             context, pixels, file_hash=match.file_hash, pixel_hash=match.pixel_hash
         )
-        if found is not None and found.outcome is not Outcome.DIFFERENT:
+        if comparison is not None and comparison.outcome is not Outcome.DIFFERENT:
             kept.append(match)
     return kept
 
@@ -237,9 +237,9 @@ def _near(snapshot: Snapshot, wanted: list[Wanted]) -> list[Match]:
     return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
 
 
-def _matches(snapshot: Snapshot, found: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
+def _matches(snapshot: Snapshot, candidates: Iterable[tuple[int, RecordPlace]]) -> Iterator[Match]:
     """Yield a `Match` for each (hash distance, record position), skipping records that were pruned."""
-    for distance, place in found:
+    for distance, place in candidates:
         opened = snapshot.batches.open(snapshot.chain, place.place)
         if opened is not None:
             record, score = opened.records[place.record], round(100 * (1 - distance / LOOK_BITS))
@@ -252,7 +252,7 @@ def _registered(snapshot: Snapshot, digests: Iterable[bytes]) -> list[bytes]:
     return sorted((digest for digest in places if places[digest]), key=lambda digest: places[digest][0])
 
 
-async def _name(context: ApiContext, found: list[Match], limit: int) -> web.Response:
+async def _matches_response(context: ApiContext, found: list[Match], limit: int) -> web.Response:
     """Return the JSON response that lists the distinct manifest labels of these matches, best score first."""
     objects = context.objects
     ordered = sorted(found, key=lambda match: -match.score)

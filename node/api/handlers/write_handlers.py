@@ -128,19 +128,19 @@ def _decode(data: bytes, limit: int) -> Item:
 async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, Any] | ApiProblem]:
     """Submit decoded statements, and return a receipt or an error for each item, in order."""
     statements = [item for item in items if isinstance(item, Statement)]
-    sealed = await context.reader.view(lambda snapshot: _sealed_results(snapshot, context, statements))
-    offered = [item for item in statements if item.id not in sealed]
+    mined = await context.reader.view(lambda snapshot: _mined_receipts(snapshot, context, statements))
+    offered = [item for item in statements if item.id not in mined]
     answers = await context.node.submit(offered) if offered else ()
     refused = [answer.statement for answer in answers if not answer.queued]
     following: dict[bytes, int] = {}
     if refused:
 
-        def look(snapshot: Snapshot) -> dict[bytes, dict[str, Any]]:
+        def recheck(snapshot: Snapshot) -> dict[bytes, dict[str, Any]]:
             following.update({item.author: context.next_sequence(item.author, snapshot) for item in refused})
             # A statement that a block confirmed since the first check counts as accepted, not refused.
-            return _sealed_results(snapshot, context, refused)
+            return _mined_receipts(snapshot, context, refused)
 
-        sealed |= await context.reader.view(look)
+        mined |= await context.reader.view(recheck)
     by_item = {
         id(statement): _result(context, answer, following)
         for statement, answer in zip(offered, answers, strict=True)
@@ -150,21 +150,21 @@ async def _submit(context: ApiContext, items: Sequence[Item]) -> list[dict[str, 
         if isinstance(item, ApiProblem):
             results.append(item)
         else:
-            results.append(sealed[item.id] if item.id in sealed else by_item[id(item)])
+            results.append(mined[item.id] if item.id in mined else by_item[id(item)])
     return results
 
 
-def _sealed_results(
+def _mined_receipts(
     snapshot: Snapshot, context: ApiContext, statements: Sequence[Statement]
 ) -> dict[bytes, dict[str, Any]]:
     """Return the receipts of those statements that are already on the chain, by statement id."""
-    found = {}
+    receipts = {}
     for statement in statements:
         place = snapshot.chain.place_of(statement.id)
         if place is not None:
             confirmations = snapshot.confirmations(place.height)
             receipt = receipt_of(place, confirmations, context.pooled(statement.id))
-            found[statement.id] = {
+            receipts[statement.id] = {
                 "status": 200,
                 "id": statement.id.hex(),
                 "leaf": statement.leaf.hex(),
@@ -172,7 +172,7 @@ def _sealed_results(
                 "height": place.height,
                 "confirmations": confirmations,
             }
-    return found
+    return receipts
 
 
 def _result(

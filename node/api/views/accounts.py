@@ -82,14 +82,16 @@ def proposals_view(snapshot: Snapshot) -> JsonObject:
     rows = snapshot.chain.reader.scan(
         Table.ROLES, start=prefix, stop=prefix_stop(prefix), limit=PROPOSALS_MAX
     )
-    found = [_proposal_view(snapshot, key[len(prefix) :], ProposalEntry.decode(value)) for key, value in rows]
-    found.sort(key=lambda item: (not item["open"], -item["height"]))
-    return {"proposals": found, "quorum": snapshot.quorum}
+    proposals = [
+        _proposal_view(snapshot, key[len(prefix) :], ProposalEntry.decode(value)) for key, value in rows
+    ]
+    proposals.sort(key=lambda item: (not item["open"], -item["height"]))
+    return {"proposals": proposals, "quorum": snapshot.quorum}
 
 
 def _proposal_view(snapshot: Snapshot, statement: bytes, entry: ProposalEntry) -> JsonObject:
-    standing = set(snapshot.state.administrators())
-    counted = [key for key in entry.approvals if key in standing]
+    administrators = set(snapshot.state.administrators())
+    counted = [key for key in entry.approvals if key in administrators]
     return {
         "id": statement.hex(),
         "height": entry.height,

@@ -26,7 +26,7 @@ def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[
     in_force = checkpoint_view(snapshot)
     if first is None:
         first = 0 if in_force is None else in_force["height"]
-    standing = snapshot.state.administrators()
+    administrators = snapshot.state.administrators()
     rows = snapshot.chain.reader.scan(
         Table.PARAMETERS,
         start=ENDORSEMENTS_PREFIX + first.to_bytes(8, "big"),
@@ -38,7 +38,7 @@ def checkpoints_view(snapshot: Snapshot, first: int | None = None, at: Sequence[
         "height": snapshot.height,
         "quorum": snapshot.quorum,
         "checkpoint": in_force,
-        "administrators": [key.hex() for key in standing],
+        "administrators": [key.hex() for key in administrators],
         "administrators_changed": _changes(snapshot),
         "blocks": [
             {

@@ -21,10 +21,12 @@ def image_json(
         ApiProblem: 404 `not-registered`.
     """
     matched, places = find_places(snapshot, digest, search, file_only=file_only)
-    opened = _unnamed(snapshot, places)
+    opened = _unreferenced_batch(snapshot, places)
     if opened is None or opened.told is None:
         view = image_view(snapshot, digest, search, file_only=file_only)
-        opened = _unnamed(snapshot, places)  # `image_view` has cached the batch, unless it is too large
+        opened = _unreferenced_batch(
+            snapshot, places
+        )  # `image_view` has cached the batch, unless it is too large
         if opened is None:
             return json.dumps(view)
         opened.told = _without_record(view)
@@ -33,7 +35,7 @@ def image_json(
     return f'{{"hash": "{digest.hex()}", "matched": "{matched}"{before}{record[:-1]}{after}'
 
 
-def _unnamed(snapshot: Snapshot, places: tuple[RecordPlace, ...]) -> OpenBatch | None:
+def _unreferenced_batch(snapshot: Snapshot, places: tuple[RecordPlace, ...]) -> OpenBatch | None:
     """Return the cached batch of an image that has one registration and that no other statement refers to."""
     opened = snapshot.batches.at_hand(snapshot.chain, places[0].place) if len(places) == 1 else None
     return None if opened is None or places[0].record in opened.named else opened

@@ -97,8 +97,8 @@ def image_view(
 
 def checkpoint_view(snapshot: Snapshot) -> JsonObject | None:
     """Return the height and hash of the latest checkpoint as JSON, or None if there is none."""
-    found = snapshot.state.checkpoint()
-    return None if found is None else {"height": found[0], "hash": found[1].hex()}
+    checkpoint = snapshot.state.checkpoint()
+    return None if checkpoint is None else {"height": checkpoint[0], "hash": checkpoint[1].hex()}
 
 
 def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
@@ -109,14 +109,14 @@ def claim_view(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
     snapshot.take_time()
     opened = snapshot.batches.open(snapshot.chain, place.place)
     if opened is None:
-        return {**_standing(snapshot, place), "pruned": True}
+        return {**_block_fields(snapshot, place), "pruned": True}
     view = _batch_view(snapshot, opened, place)
     if place.record not in opened.named:
         opened.claim = view
     return view
 
 
-def _standing(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
+def _block_fields(snapshot: Snapshot, place: RecordPlace) -> JsonObject:
     """Return the JSON fields that say in which block, and when, a record was registered."""
     sealed = snapshot.header_at(place.height)
     return {
@@ -147,7 +147,7 @@ def record_view(place: RecordPlace, record: Record) -> JsonObject:
 def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> JsonObject:
     statement, batch, record = opened.statement, opened.batch, opened.records[place.record]
     return {
-        **_standing(snapshot, place),
+        **_block_fields(snapshot, place),
         "pruned": False,
         "batch": statement.id.hex(),
         "record_index": place.record,
@@ -162,7 +162,7 @@ def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> Js
         "clustering": stage_summary(snapshot, batch.clustering),
         "filter": stage_summary(snapshot, batch.filter),
         "disputed": is_disputed(snapshot, statement.author, place.height),
-        **_remarks(snapshot, statement, place, record),
+        **_revocation_fields(snapshot, statement, place, record),
     }
 
 
@@ -170,11 +170,11 @@ def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
     """Return the JSON for a stage that a batch refers to, or `"none"` if the reference is empty."""
     if statement_id == ABSENT:
         return "none"
-    found = snapshot.chain.statement(statement_id)
-    payload = None if found is None else found[1].decode_payload()
-    if found is None or not isinstance(payload, Stage):
+    stored = snapshot.chain.statement(statement_id)
+    payload = None if stored is None else stored[1].decode_payload()
+    if stored is None or not isinstance(payload, Stage):
         return {"id": statement_id.hex(), "pruned": True}
-    place, statement = found
+    place, statement = stored
     return {
         "id": statement_id.hex(),
         "author": statement.author.hex(),
@@ -189,7 +189,7 @@ def is_disputed(snapshot: Snapshot, author: bytes, height: int) -> bool:
     return disputed_since(entries, height) is not None
 
 
-def _remarks(snapshot: Snapshot, batch: Statement, at: RecordPlace, record: Record) -> JsonObject:
+def _revocation_fields(snapshot: Snapshot, batch: Statement, at: RecordPlace, record: Record) -> JsonObject:
     """Return the JSON fields for a record's withdrawals, attestations and revocation reasons."""
     entry = snapshot.state.stage(batch.id)
     whole = entry is not None and entry.retracted_height > 0
@@ -217,7 +217,7 @@ def looks_view(
 ) -> JsonObject:
     """Return the JSON for the registered images nearest to perceptual hash `look`, or to any hash in `also`."""
     wanted = (Wanted(look=look, max_distance=max_distance), *also)
-    found, scanned, complete = near_looks(snapshot, wanted, limit=limit)
+    nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
     return {
         "look": look.hex(),
         "max_distance": max_distance,
@@ -232,7 +232,7 @@ def looks_view(
                 "look": wanted[near.wanted].look.hex(),
                 "claim": claim_view(snapshot, near.place),
             }
-            for near in found
+            for near in nearest
         ],
     }
 
@@ -247,5 +247,5 @@ def nearest_looks(
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
     """Search for one perceptual hash. Return (distance, position) pairs, the number searched, and completeness."""
     wanted = (Wanted(look=look, max_distance=max_distance),)
-    found, scanned, complete = near_looks(snapshot, wanted, limit=limit)
-    return [(near.distance, near.place) for near in found], scanned, complete
+    nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
+    return [(near.distance, near.place) for near in nearest], scanned, complete

@@ -57,10 +57,10 @@ def _step(entry: StageEntry) -> str:
 
 def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
     """Return the JSON for a page of batches and stages. It may exceed the limit, because blocks are not split."""
-    found, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
+    entries, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
     standings = Standings(snapshot.chain, snapshot.state)
     items = []
-    for statement_id, entry in found:
+    for statement_id, entry in entries:
         place = snapshot.chain.place_of(statement_id)
         statement = None if place is None else snapshot.chain.statement_at(place)
         view: JsonObject = {
@@ -78,7 +78,7 @@ def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
         elif statement is not None and isinstance(payload := statement.decode_payload(), Stage):
             view["stage"] = stage_view(payload)
         items.append(view)
-    next_before = None if are_all else found[-1][1].height
+    next_before = None if are_all else entries[-1][1].height
     return {"stages": items, "next_before": next_before, "height": snapshot.height}
 
 
@@ -131,8 +131,8 @@ def batch_images_view(
     place, opened = _open(snapshot, batch)
     numbers = [
         number
-        for number, found in enumerate(_clusters(opened.records))
-        if number >= first and cluster in {None, found}
+        for number, own_cluster in enumerate(_clusters(opened.records))
+        if number >= first and cluster in {None, own_cluster}
     ]
     standings = Standings(snapshot.chain, snapshot.state)
     images = []
@@ -165,12 +165,12 @@ def clusters_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
         ApiProblem: 404 `statement-not-found` or `evidence-unavailable`.
     """
     _, opened = _open(snapshot, batch)
-    found = list(_clusters(opened.records))
+    clusters = list(_clusters(opened.records))
     return {
         "batch": batch.hex(),
         "clusters": [
-            {"cluster": None if name == NO_CLUSTER else name, "images": count, "first": found.index(name)}
-            for name, count in sorted(Counter(found).items())
+            {"cluster": None if name == NO_CLUSTER else name, "images": count, "first": clusters.index(name)}
+            for name, count in sorted(Counter(clusters).items())
         ],
     }
 
@@ -204,10 +204,13 @@ def _open(snapshot: Snapshot, batch: bytes) -> tuple[Place, OpenBatch]:
 
 def found_view(snapshot: Snapshot, digests: Sequence[bytes], search: Search) -> JsonObject:
     """Return the JSON for a bulk lookup: each hash's result and its first registration."""
-    return {"images": [_found(snapshot, digest, search) for digest in digests], "height": snapshot.height}
+    return {
+        "images": [_lookup_result(snapshot, digest, search) for digest in digests],
+        "height": snapshot.height,
+    }
 
 
-def _found(snapshot: Snapshot, digest: bytes, search: Search) -> JsonObject:
+def _lookup_result(snapshot: Snapshot, digest: bytes, search: Search) -> JsonObject:
     try:
         view = image_view(snapshot, digest, search)
     except ApiProblem as problem:

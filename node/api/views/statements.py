@@ -125,8 +125,8 @@ def statement_bytes(snapshot: Snapshot, statement_id: bytes, pooled: Pooled) -> 
     Raises:
         ApiProblem: 404 `statement-not-found`.
     """
-    found = snapshot.chain.statement(statement_id)
-    statement = pooled.statement if found is None else found[1]
+    stored = snapshot.chain.statement(statement_id)
+    statement = pooled.statement if stored is None else stored[1]
     if statement is None:
         raise not_found(
             STATEMENT_NOT_FOUND,

@@ -42,30 +42,30 @@ def trail_view(snapshot: Snapshot, start: bytes) -> JsonObject:
     Raises:
         ApiProblem: 404 `statement-not-found`.
     """
-    waiting, remarks = deque([start]), deque[bytes]()
+    waiting, measurements = deque([start]), deque[bytes]()
     steps: dict[bytes, JsonObject] = {}
-    while (waiting or remarks) and len(steps) < TRAIL_STEPS_MAX:
-        wanted = (waiting or remarks).popleft()
+    while (waiting or measurements) and len(steps) < TRAIL_STEPS_MAX:
+        wanted = (waiting or measurements).popleft()
         if wanted in steps:
             continue
-        found = snapshot.chain.statement(wanted)
-        if found is None:
+        stored = snapshot.chain.statement(wanted)
+        if stored is None:
             if wanted == start:
                 raise _unknown(start)
             continue
-        step, inputs = _step(snapshot, *found)
+        step, inputs = _step(snapshot, *stored)
         steps[wanted] = step
         waiting.extend(inputs)
         if step["step"] == StageType.TRAINING.label:
-            remarks.extend(_remarks_about(snapshot, found[1]))
+            measurements.extend(_measurements_of(snapshot, stored[1]))
     ranked = sorted(steps.values(), key=lambda step: (ORDER.index(step["step"]), step["height"]))
-    against = Standings(snapshot.chain, snapshot.state).of_statement(start)
+    reasons = Standings(snapshot.chain, snapshot.state).of_statement(start)
     return {
         "id": start.hex(),
-        "result": result_of(against).value,
-        "reasons": reasons_view(against),
+        "result": result_of(reasons).value,
+        "reasons": reasons_view(reasons),
         "steps": ranked,
-        "truncated": bool(waiting or remarks),
+        "truncated": bool(waiting or measurements),
     }
 
 
@@ -104,7 +104,7 @@ def _step(snapshot: Snapshot, place: Place, statement: Statement) -> tuple[JsonO
     return {**common, "step": payload.stage_type.label, **stage_view(payload)}, payload.inputs
 
 
-def _remarks_about(snapshot: Snapshot, model: Statement) -> tuple[bytes, ...]:
+def _measurements_of(snapshot: Snapshot, model: Statement) -> tuple[bytes, ...]:
     """Return the ids of the stages that report measurements of a model, starting with its author's own."""
     own, others = Mentions(snapshot.chain).measurements(model.id, model.author)
     return tuple(statement.id for _, statement in (*own, *others))

@@ -33,7 +33,7 @@ def live_upgrade(chain: ChainState) -> JsonObject:
 def upgrades_view(snapshot: Snapshot, versions: Collection[int]) -> JsonObject:
     """Return the JSON for the active, supported and scheduled protocol versions, and for open upgrade requests."""
     schedule, following = snapshot.state.schedule(), snapshot.height + 1
-    standing = set(snapshot.state.administrators())
+    administrators = set(snapshot.state.administrators())
     prefix = upgrade_prefix(schedule.decisions)
     rows = snapshot.chain.reader.scan(
         Table.PARAMETERS, start=prefix, stop=prefix_stop(prefix), limit=UPGRADE_REQUESTS_MAX
@@ -49,7 +49,7 @@ def upgrades_view(snapshot: Snapshot, versions: Collection[int]) -> JsonObject:
             {
                 "version": int.from_bytes(numbers[:4], "big"),
                 "activation_height": height,
-                "approvals": [item.hex() for item in keys if item in standing],
+                "approvals": [item.hex() for item in keys if item in administrators],
             }
         )
     return {

@@ -45,7 +45,7 @@ class AddressBook:
         self._tried = PlaceTable()
         self._places: dict[Endpoint, Place] = {}
         """Each address's bucket and slot in the new or tried table. Manual addresses may have none."""
-        self._for_this_run: set[Endpoint] = set()
+        self._from_config: set[Endpoint] = set()
         """Manual addresses that come from the configuration, and so are not stored as manual."""
         self._tests: dict[Endpoint, int] = {}
         """Addresses waiting for an occupied slot in the tried table, each with the time at which it began waiting."""
@@ -70,7 +70,7 @@ class AddressBook:
         """Return the entries to save. Peers from the configuration are saved without their `manual` flag."""
         kept = []
         for entry in self._entries.values():
-            lasting = entry.manual and entry.endpoint not in self._for_this_run
+            lasting = entry.manual and entry.endpoint not in self._from_config
             if lasting or entry.endpoint in self._places:
                 kept.append(entry if entry.manual == lasting else replace(entry, manual=lasting))
         return tuple(kept)
@@ -85,7 +85,7 @@ class AddressBook:
             table, place = (self._tried if entry.tried else self._new), self._place(entry)
             if numeric and stood and table.at(place) is None:
                 self._entries[entry.endpoint] = entry
-                self._stand(entry, place)
+                self._occupy(entry, place)
             elif entry.manual:
                 self._entries[entry.endpoint] = replace(entry, tried=False, source_group="")
 
@@ -109,9 +109,9 @@ class AddressBook:
         known = self._entries.get(endpoint, AddressEntry(host=host, port=port))
         self._entries[endpoint] = replace(known, manual=True, failures=0, last_try_ms=0)
         if lasting:
-            self._for_this_run.discard(endpoint)
+            self._from_config.discard(endpoint)
         elif not known.manual:
-            self._for_this_run.add(endpoint)
+            self._from_config.add(endpoint)
         return not known.manual
 
     def remove_manual(self, host: str, port: int) -> bool:
@@ -119,7 +119,7 @@ class AddressBook:
         entry = self._entries.get((host, port))
         if entry is None or not entry.manual:
             return False
-        self._for_this_run.discard(entry.endpoint)
+        self._from_config.discard(entry.endpoint)
         if entry.endpoint in self._places:
             self._entries[entry.endpoint] = replace(entry, manual=False)
         else:
@@ -142,11 +142,11 @@ class AddressBook:
             if host != canonical_host(source_host):
                 seen = max(0, seen - self.policy.hearsay_ms)
             entry = AddressEntry(host=host, port=item.port, last_seen_ms=seen, source_group=group)
-            if self._hear(entry, now_ms):
+            if self._add_new(entry, now_ms):
                 added.append(replace(item, host=host, last_seen_ms=min(item.last_seen_ms, now_ms)))
         return tuple(added)
 
-    def _hear(self, entry: AddressEntry, now_ms: int) -> bool:
+    def _add_new(self, entry: AddressEntry, now_ms: int) -> bool:
         known = self._entries.get(entry.endpoint)
         if known is not None:
             if not known.tried:  # for tried addresses, trust only this node's own observations
@@ -156,13 +156,13 @@ class AddressBook:
         if entry.is_terrible(now_ms, self.policy):
             return False
         place = self._hash.new_place(entry)
-        standing = self._new.at(place)
-        if standing is not None:
-            if not self._is_terrible(standing, now_ms):
+        occupant = self._new.at(place)
+        if occupant is not None:
+            if not self._is_terrible(occupant, now_ms):
                 return False
-            self.forget(*standing)
+            self.forget(*occupant)
         self._entries[entry.endpoint] = entry
-        self._stand(entry, place)
+        self._occupy(entry, place)
         return True
 
     def answer(self, asker_host: str, now_ms: int) -> tuple[Address, ...]:
@@ -224,7 +224,7 @@ class AddressBook:
         entry = self._entries.get((host, port))
         if entry is None:
             return
-        self._leave(entry)
+        self._vacate(entry)
         self._tests.pop(entry.endpoint, None)
         if entry.manual:  # clearing its source keeps it out of the tables after a restart too
             self._entries[entry.endpoint] = replace(entry, tried=False, source_group="")
@@ -248,47 +248,47 @@ class AddressBook:
         """Return a tried address that is due for a test connection because another address wants its slot."""
         self._decide_tests(now_ms)
         for newcomer in self._tests:
-            standing = self._in_the_way(newcomer)
-            if standing is None or standing.endpoint in exclude:
+            occupant = self._occupant(newcomer)
+            if occupant is None or occupant.endpoint in exclude:
                 continue
-            if not standing.last_try_ms or now_ms - standing.last_try_ms >= self.policy.test_ms:
-                return standing
+            if not occupant.last_try_ms or now_ms - occupant.last_try_ms >= self.policy.test_ms:
+                return occupant
         return None
 
     def _decide_tests(self, now_ms: int) -> None:
         policy = self.policy
         for newcomer, since_ms in list(self._tests.items()):
-            entry, standing = self._entries.get(newcomer), self._in_the_way(newcomer)
+            entry, occupant = self._entries.get(newcomer), self._occupant(newcomer)
             if entry is None or entry.tried:
                 del self._tests[newcomer]
-            elif standing is None:
+            elif occupant is None:
                 del self._tests[newcomer]
                 self._promote(entry, now_ms)
-            elif standing.last_success_ms and now_ms - standing.last_success_ms < policy.replace_ms:
+            elif occupant.last_success_ms and now_ms - occupant.last_success_ms < policy.replace_ms:
                 del self._tests[newcomer]  # the occupant works, so the newcomer stays in the new table
             elif (
-                standing.last_try_ms > since_ms and now_ms - standing.last_try_ms > policy.test_ms
+                occupant.last_try_ms > since_ms and now_ms - occupant.last_try_ms > policy.test_ms
             ) or now_ms - since_ms > policy.test_window_ms:
-                self._replace(standing, entry)
+                self._replace(occupant, entry)
 
-    def _in_the_way(self, newcomer: Endpoint) -> AddressEntry | None:
+    def _occupant(self, newcomer: Endpoint) -> AddressEntry | None:
         entry = self._entries.get(newcomer)
-        found = None if entry is None else self._tried.at(self._hash.tried_place(entry))
-        return None if found is None else self._entries[found]
+        endpoint = None if entry is None else self._tried.at(self._hash.tried_place(entry))
+        return None if endpoint is None else self._entries[endpoint]
 
-    def _replace(self, standing: AddressEntry, newcomer: AddressEntry) -> None:
+    def _replace(self, occupant: AddressEntry, newcomer: AddressEntry) -> None:
         """Give a tried-table slot to `newcomer`, and move its previous occupant back to the new table."""
         del self._tests[newcomer.endpoint]
-        self._leave(standing)
-        source = standing.source_group or network_group(standing.host)
-        back = replace(standing, tried=False, source_group=source)
+        self._vacate(occupant)
+        source = occupant.source_group or network_group(occupant.host)
+        back = replace(occupant, tried=False, source_group=source)
         self._entries[back.endpoint] = back
         place = self._hash.new_place(back)
         other = self._new.at(place)
         if other is not None and other != newcomer.endpoint:
             self.forget(*other)
         self._move_to_tried(newcomer)
-        self._stand(back, place)
+        self._occupy(back, place)
 
     def _promote(self, entry: AddressEntry, now_ms: int) -> None:
         if self._tried.at(self._hash.tried_place(entry)) is None:
@@ -297,10 +297,10 @@ class AddressBook:
             self._tests.setdefault(entry.endpoint, now_ms)
 
     def _move_to_tried(self, entry: AddressEntry) -> None:
-        self._leave(entry)
+        self._vacate(entry)
         moved = replace(entry, tried=True)
         self._entries[entry.endpoint] = moved
-        self._stand(moved, self._hash.tried_place(moved))
+        self._occupy(moved, self._hash.tried_place(moved))
 
     # Choosing an address to dial.
 
@@ -349,11 +349,11 @@ class AddressBook:
     def _place(self, entry: AddressEntry) -> Place:
         return self._hash.tried_place(entry) if entry.tried else self._hash.new_place(entry)
 
-    def _stand(self, entry: AddressEntry, place: Place) -> None:
+    def _occupy(self, entry: AddressEntry, place: Place) -> None:
         (self._tried if entry.tried else self._new).put(place, entry.endpoint)
         self._places[entry.endpoint] = place
 
-    def _leave(self, entry: AddressEntry) -> None:
+    def _vacate(self, entry: AddressEntry) -> None:
         place = self._places.pop(entry.endpoint, None)
         if place is not None:
             (self._tried if entry.tried else self._new).clear(place)

@@ -35,15 +35,15 @@ class CloneWatch:
 
     def __init__(self) -> None:
         self._replaced: deque[tuple[bytes, float]] = deque(maxlen=REPLACED_KEPT)
-        self._said_at: float | None = None
+        self._warned_at: float | None = None
 
     def on_replaced(self, peer: bytes, now: float) -> str | None:
         """Record that a peer closed this node's connection as a duplicate. Return a warning to log, if one is due."""
         self._replaced.append((peer, now))
         times = sum(key == peer and now - at <= REPLACED_SECONDS for key, at in self._replaced)
-        if times < REPLACED_MANY or (self._said_at is not None and now - self._said_at < SAY_SECONDS):
+        if times < REPLACED_MANY or (self._warned_at is not None and now - self._warned_at < SAY_SECONDS):
             return None
-        self._said_at = now
+        self._warned_at = now
         return (
             f"peer {peer.hex()[:16]} closed {times} of this node's connections as duplicates: another node seems to have "
             "this node's key, as after a copy of its data directory; stop one of them, remove its node-key.pem, and "

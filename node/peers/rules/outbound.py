@@ -117,8 +117,8 @@ class OutboundPlan:
             return anchor
         if full < self._policy.connections:
             return self._outbound(DialKind.OUTBOUND, outbound, taken, now_ms)
-        found = self._outbound(DialKind.BLOCK_RELAY, outbound, taken, now_ms) if needs_blocks else None
-        return found or self._feeler(outbound, taken, now_ms)
+        dial = self._outbound(DialKind.BLOCK_RELAY, outbound, taken, now_ms) if needs_blocks else None
+        return dial or self._feeler(outbound, taken, now_ms)
 
     def _anchor(self, taken: Collection[Endpoint]) -> Dial | None:
         while self._anchors:

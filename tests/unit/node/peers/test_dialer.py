@@ -153,7 +153,7 @@ def test_the_address_book_is_looked_through_less_often_while_nothing_changes(
     def looks(polls: int) -> list[bool]:
         found = []
         for _ in range(polls):
-            found.append(dialing._is_worth_a_look())
+            found.append(dialing._should_search())
             now[0] += dialer.POLL_SECONDS
         return found
 

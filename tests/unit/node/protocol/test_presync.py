@@ -122,7 +122,7 @@ def test_memory_is_a_bit_for_every_period_and_a_window_of_headers(builder: Chain
     first = Presync(builder.tree.tip, 2**200, rules(builder.genesis))
     first.take(headers, is_full=True, now_ms=FAR_FUTURE_MS)
     assert first.kept == (held_first, sum(first._commitments.is_due(item.height) for item in headers))
-    oldest = first._line[0]
+    oldest = first._ancestors[0]
     assert oldest.parent is None, "a header's ancestors would be kept along with it"
 
 
