@@ -53,7 +53,7 @@ class Uploads:
     async def alone_if_large(self, data: bytes) -> AsyncIterator[None]:
         """Allow only one large image at a time, without taking a slot. For callers that limit their own threads."""
         if self._held_bytes + len(data) > self._held_bytes_max:
-            raise _busy(f"the queue is limited to {self._held_bytes_max:,} bytes")
+            raise _busy(f"the queue is limited to {self._held_bytes_max} bytes")
         self._held_bytes += len(data)
         try:
             async with AsyncExitStack() as stack:
