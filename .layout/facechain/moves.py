@@ -412,6 +412,15 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "ARCHIVE_STARTS": "media.files.archive:ARCHIVE_STARTS",
         "NestedSource": "media.files.containers:NestedSource",
     },
+    "node.client.auditing.audit": {
+        "LOOKS_ASKED": "media.matching.candidates:NOMINATED_MAX",
+        "Likeness": "media.verdict.lookup:Candidate",
+    },
+    "node.client.auditing.near_duplicates": {
+        "LOOKS_ASKED": "NOMINATED_MAX",
+        "Likeness": "Candidate",
+        "NearDuplicates": "VisualSearch",
+    },
     "node.client.batch.plain": {
         "SHOWN_MAX": "media.files.finder:SHOWN_MAX",
         "is_image": "media.files.finder:is_image",

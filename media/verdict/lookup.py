@@ -54,8 +54,11 @@ class Candidate:
     distance: int | None = None
     """The Hamming distance between the perceptual hashes; None if the candidate was found only by the watermark."""
     threshold: int | None = None
+    """The largest `distance` that counts as a match."""
     change: str = ""
     """The query transform under which the hashes matched, such as `mirrored`."""
+    recomputed: bool = False
+    """Whether the client computed `distance` from the registered file, instead of taking it from the node."""
     has_watermark: bool = False
     has_manifest: bool = False
     """Whether the checked image carries the C2PA manifest of this candidate's file."""

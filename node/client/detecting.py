@@ -59,27 +59,21 @@ class Detector:
 
     async def detect(self, data: bytes, name: str) -> Detected:
         """Check one image file, given as bytes. `name` identifies it in the result."""
-        from ...media.marks.facts.reader import read_facts
         from ...media.pixels.image import ImageRejected
-        from ...media.verdict.audited_image import examine_image
+        from ...media.verdict.detect import detect_image
         from ...media.verdict.results import Finding
-        from ...media.verdict.rules import make_verdict, omitted_watermarks, verdict_by_metadata
 
-        file = await in_thread(read_facts, data, trust=self.trust)
         try:
-            image = await in_thread(examine_image, data, name)
+            found, image = await detect_image(
+                data, self._look_up, in_thread, trust=self.trust, trustmarks=self.trustmarks
+            )
         except ImageRejected as error:
-            found = verdict_by_metadata(file, error)
-            if found is None:
-                return _unreadable(name, UsageError(name, expected=error.expected, got=error.got))
-            return Detected(name=name, found=found, exit_code=found.finding.exit_code)
-        lookup = await self._look_up(image)
-        reads_trustmarks = self.trustmarks is not None and self.trustmarks.is_loaded
-        omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=reads_trustmarks)
-        found = make_verdict(file, lookup, not_checked=omitted)
-        is_open = found.finding is Finding.CANNOT_TELL and self.unreachable
+            return _unreadable(name, UsageError(name, expected=error.expected, got=error.got))
+        needs_node = (
+            self.unreachable and found.finding is Finding.CANNOT_TELL and not isinstance(image, ImageRejected)
+        )
         return Detected(
-            name=name, found=found, exit_code=ExitCode.UNREACHABLE if is_open else found.finding.exit_code
+            name=name, found=found, exit_code=ExitCode.UNREACHABLE if needs_node else found.finding.exit_code
         )
 
     async def _look_up(self, image: AuditedImage) -> Lookup | NoLookup:

@@ -12,14 +12,13 @@ from aiohttp import web
 from ....consensus.audit.judgement import Judgement
 from ....consensus.audit.proofs import Subject
 from ....consensus.audit.search import Search
-from ....media.marks.facts.reader import read_facts
 from ....media.matching.comparison import Comparison
 from ....media.pixels.image import ImageRejected, Pixels, file_hash
 from ....media.pixels.query_transforms import Reading
-from ....media.verdict.audited_image import AuditedImage, examine_image
+from ....media.verdict.audited_image import AuditedImage
+from ....media.verdict.detect import detect_image
 from ....media.verdict.lookup import Candidate, VisualSearch, Watermark, look_up
 from ....media.verdict.results import Detection
-from ....media.verdict.rules import make_verdict, omitted_watermarks, verdict_by_metadata
 from ...proofs.judgement import judge_places
 from ..base.limits import CLAIMS_MAX
 from ..base.parameters import read_body
@@ -96,19 +95,20 @@ async def check_upload(
     """
     work = context.uploads.work
     async with context.uploads.turn(data):
-        file = await work(lambda: read_facts(data, trust=context.config.trust_lists))
         try:
-            image = await work(lambda: examine_image(data, "image"))
+            detection, image = await detect_image(
+                data,
+                lambda image: look_up(_OwnRegistry(context, image), always_read_watermark=True),
+                work,
+                trust=context.config.trust_lists,
+            )
         except ImageRejected as error:
-            found = verdict_by_metadata(file, error)
-            if found is None:
-                raise bad_request("image", expected=error.expected, got=error.got) from error
-            upload = await work(partial(Upload.undecoded, data, error.diagnostics()))
-            return Checked(upload=upload, detection=found)
-        upload = await work(lambda: Upload.of(image, preview))
-        lookup = await look_up(_OwnRegistry(context, image), always_read_watermark=True)
-    omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=False)
-    return Checked(upload=upload, detection=make_verdict(file, lookup, not_checked=omitted))
+            raise bad_request("image", expected=error.expected, got=error.got) from error
+        if isinstance(image, ImageRejected):
+            upload = await work(partial(Upload.undecoded, data, image.diagnostics()))
+        else:
+            upload = await work(partial(Upload.of, image, preview))
+    return Checked(upload=upload, detection=detection)
 
 
 def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> Judgement:

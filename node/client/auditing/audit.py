@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from ....consensus.audit.outcome import Result
 from ..base.threads import in_thread
 from .claims import CLAIMS_MAX, JudgedClaims, Ready, Unproven, genesis_of, judge_claims
-from .near_duplicates import LOOKS_ASKED, Likeness
 
 if TYPE_CHECKING:
     from ....consensus.audit.judgement import JudgedClaim, Judgement
@@ -21,17 +20,15 @@ if TYPE_CHECKING:
     from ....consensus.audit.proofs import Subject, Verdict
     from ....consensus.audit.provenance import Story
     from ....consensus.records import Record
-    from ....media.verdict.lookup import Lookup
+    from ....media.verdict.lookup import Candidate, Lookup
     from ..base.api import NodeApi
     from .audited_image import AuditedImage
     from .trust_store import Keeper
 
 __all__ = [
     "CLAIMS_MAX",
-    "LOOKS_ASKED",
     "Audit",
     "Claim",
-    "Likeness",
     "Result",
     "Unproven",
     "audit_hash",
@@ -66,7 +63,7 @@ class Audit:
     network_trusted: bool
     claims: tuple[Claim, ...]
     """The registrations of the image itself or, for an altered copy, of its registered original."""
-    likeness: Likeness | None = None
+    likeness: Candidate | None = None
     """The visual match, if the image was found by its perceptual hash."""
     judgement: Judgement | None = None
     """The headline and the reasons behind `result`."""
@@ -128,7 +125,7 @@ async def audit_image(
     found = _audit(
         JudgedClaims(judgement=lookup.judgement, proofs=proofs), image.digest, image.without_pixels(), trusted
     )
-    likeness = None if match is None or match.distance is None else registry.likeness
+    likeness = None if match is None or match.distance is None else lookup.visual.best
     return replace(found, likeness=likeness, lookup=lookup)
 
 

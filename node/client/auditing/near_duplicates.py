@@ -6,11 +6,11 @@ compared locally.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from ....media.matching.candidates import NOMINATED_MAX, choose
-from ....media.matching.comparison import Comparison, Outcome, compare, compare_file, open_reference
+from ....media.matching.comparison import Comparison, compare, compare_file, open_reference
+from ....media.verdict.lookup import Candidate, VisualSearch
 from ..base.threads import in_thread
 
 if TYPE_CHECKING:
@@ -20,67 +20,31 @@ if TYPE_CHECKING:
     from ..base.images import LookMatch
     from .audited_image import AuditedImage
 
-LOOKS_ASKED: Final = NOMINATED_MAX
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Likeness:
-    """A registered image that the audited one is a copy of, or resembles."""
-
-    distance: int
-    """The Hamming distance between the two 256-bit perceptual hashes."""
-    recomputed: bool
-    """Whether `distance` was computed locally from the registered file. If False, it is only the node's claim."""
-    pixel_hash: bytes
-    file_hash: bytes
-    change: str = ""
-    """The query transform that matched, such as `mirrored`; empty when the image matched as it is."""
-    threshold: int = 0
-    """The largest `distance` that counts as a match."""
-    comparison: Comparison | None = None
-    """The result of the pixel comparison; None if the node does not have the registered file."""
-
-    @property
-    def is_confirmed(self) -> bool:
-        """Whether the comparison found the same image."""
-        return self.comparison is not None and self.comparison.outcome is Outcome.SAME
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NearDuplicates:
-    """The result of a search by perceptual hash."""
-
-    best: Likeness | None = None
-    is_complete: bool = True
-    """False when the node searched only a part of its chain, so that finding nothing proves nothing."""
-    scanned: int = 0
-    """The number of registered images that the node searched."""
-
-
-async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> NearDuplicates:
+async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> VisualSearch:
     """Ask the node for candidates, and compare them with the image."""
     readings = {reading.look: reading for reading in reversed(await in_thread(image.readings))}
     if not readings:
-        return NearDuplicates()
+        return VisualSearch()
     asked = [(reading.look, reading.match_distance) for reading in reversed(readings.values())]
     # A request has one distance for all hashes but the first, so the hash of the displayed orientation needs
     # its own.
     alone = [item for item in asked[1:] if item[0] == image.shown]
-    found = await client.search_looks([item for item in asked if item not in alone], limit=LOOKS_ASKED)
+    found = await client.search_looks([item for item in asked if item not in alone], limit=NOMINATED_MAX)
     for item in alone:
-        found = found.joined(await client.search_looks([item], limit=LOOKS_ASKED))
+        found = found.joined(await client.search_looks([item], limit=NOMINATED_MAX))
 
-    async def examine(match: LookMatch) -> Likeness | None:
+    async def examine(match: LookMatch) -> Candidate | None:
         reading = readings.get(match.look or image.look)
         if reading is None:
             return None
         return await in_thread(_examine, image, reading, match, await client.image_object(match.file_hash))
 
     best = await choose(found.matches, examine)
-    return NearDuplicates(best=best, is_complete=found.is_complete, scanned=found.scanned)
+    return VisualSearch(best=best, is_complete=found.is_complete, images=found.scanned)
 
 
-async def find_likeness(client: NodeApi, image: AuditedImage) -> Likeness | None:
+async def find_likeness(client: NodeApi, image: AuditedImage) -> Candidate | None:
     """Return only the best match of `search_near_duplicates`, without the flag for a complete search."""
     return (await search_near_duplicates(client, image)).best
 
@@ -93,7 +57,7 @@ async def compare_registered(
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
 
-def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: bytes | None) -> Likeness | None:
+def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: bytes | None) -> Candidate | None:
     """Compare the image with a candidate's file. Return None if the file or the distance is not what the node claimed."""
     from ....media.pixels.perceptual import hamming, perceptual_hash
 
@@ -105,7 +69,7 @@ def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: byte
         distance = hamming(reading.look, perceptual_hash(reference))
     if distance > reading.match_distance:
         return None
-    return Likeness(
+    return Candidate(
         distance=distance,
         recomputed=reference is not None,
         pixel_hash=match.pixel_hash,

@@ -10,7 +10,7 @@ from ....media.verdict.lookup import Candidate, VisualSearch, Watermark
 from ..base.errors import NotFoundError
 from ..base.threads import in_thread
 from .claims import JudgedClaims, judge_claims
-from .near_duplicates import Likeness, compare_registered, search_near_duplicates
+from .near_duplicates import compare_registered, search_near_duplicates
 
 if TYPE_CHECKING:
     from ....consensus.audit.judgement import Judgement
@@ -35,8 +35,6 @@ class RemoteRegistry:
     trustmarks: TrustMarkReader | None = None
     proofs: dict[bytes | None, tuple[bytes, ...]] = field(default_factory=dict)
     """The verified proof files, keyed by the candidate's pixel hash, or by None for the image itself."""
-    likeness: Likeness | None = None
-    """The best match of the perceptual hash search, once that has run."""
 
     async def judge_exact(self) -> Judgement:
         """Audit the registrations of the pixel hash. For a lossy format, fall back to those of the file hash."""
@@ -72,19 +70,7 @@ class RemoteRegistry:
 
     async def search_visually(self) -> VisualSearch:
         """Ask the node for images with a close perceptual hash, and compare them with this image locally."""
-        found = await search_near_duplicates(self.client, self.image)
-        self.likeness = found.best
-        if (near := found.best) is None:
-            return VisualSearch(images=found.scanned, is_complete=found.is_complete)
-        best = Candidate(
-            pixel_hash=near.pixel_hash,
-            file_hash=near.file_hash,
-            comparison=near.comparison,
-            distance=near.distance,
-            threshold=near.threshold,
-            change=near.change,
-        )
-        return VisualSearch(best=best, images=found.scanned, is_complete=found.is_complete)
+        return await search_near_duplicates(self.client, self.image)
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
         """Fetch a candidate's file and compare the image with it."""

@@ -1,0 +1,51 @@
+"""Runs all detection checks on one image file. The client and `POST /v1/detect` both call `detect_image`."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Protocol, TypeVar
+
+from ..marks.facts.reader import read_facts
+from ..pixels.image import ImageRejected
+from .audited_image import AuditedImage, examine_image
+from .rules import NoLookup, make_verdict, omitted_watermarks, verdict_by_metadata
+
+if TYPE_CHECKING:
+    from ..marks.facts.trust import TrustLists
+    from ..marks.trustmark_reader import TrustMarkReader
+    from .lookup import Lookup
+    from .results import Detection
+
+_T = TypeVar("_T")
+
+
+class _InThread(Protocol):
+    def __call__(self, work: Callable[[], _T], /) -> Awaitable[_T]: ...
+
+
+async def detect_image(
+    data: bytes,
+    look_up: Callable[[AuditedImage], Awaitable[Lookup | NoLookup]],
+    in_thread: _InThread,
+    *,
+    trust: TrustLists,
+    trustmarks: TrustMarkReader | None = None,
+) -> tuple[Detection, AuditedImage | ImageRejected]:
+    """Return the verdict on an image file, and the decoded image or the reason why it was not decoded.
+
+    `look_up` searches a registry for the image, using `trustmarks` if given. `in_thread` runs the blocking steps.
+
+    Raises:
+        ImageRejected: the file cannot be decoded, and its metadata alone gives no verdict.
+    """
+    file = await in_thread(lambda: read_facts(data, trust=trust))
+    try:
+        image = await in_thread(lambda: examine_image(data, "image"))
+    except ImageRejected as error:
+        if (detection := verdict_by_metadata(file, error)) is None:
+            raise
+        return detection, error
+    lookup = await look_up(image)
+    reads_trustmarks = trustmarks is not None and trustmarks.is_loaded
+    omitted = omitted_watermarks(image, lookup.watermark, reads_trustmarks=reads_trustmarks)
+    return make_verdict(file, lookup, not_checked=omitted), image
