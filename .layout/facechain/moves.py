@@ -421,6 +421,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Likeness": "Candidate",
         "NearDuplicates": "VisualSearch",
     },
+    "node.client.base.images": {"LookMatch": "PerceptualMatch", "LookSearch": "PerceptualSearch"},
+    "node.client.base.registry": {"FoundImage": "ImageStatus", "RegisteredImage": "BatchImage"},
     "node.client.batch.plain": {
         "SHOWN_MAX": "media.files.finder:SHOWN_MAX",
         "is_image": "media.files.finder:is_image",

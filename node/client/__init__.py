@@ -19,85 +19,154 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .asynchronous import AsyncNodeClient as AsyncNodeClient
-    from .auditing.audit import Audit as Audit
-    from .auditing.many import Audited as Audited
-    from .auditing.proofs import Proof as Proof
-    from .auditing.proofs import verify_proof as verify_proof
-    from .base.answers import NodeStatus as NodeStatus
-    from .base.answers import Receipt as Receipt
-    from .base.answers import StatementStatus as StatementStatus
-    from .base.api import NodeApi as NodeApi
-    from .base.errors import CheckFailedError as CheckFailedError
-    from .base.errors import ClientError as ClientError
-    from .base.errors import NotFoundError as NotFoundError
-    from .base.errors import RefusedError as RefusedError
-    from .base.errors import UnreachableError as UnreachableError
-    from .base.errors import UsageError as UsageError
-    from .base.events import Event as Event
-    from .base.events import ReceiptEvent as ReceiptEvent
-    from .base.events import TipEvent as TipEvent
-    from .base.http import NodeBusy as NodeBusy
-    from .base.http import NodeRefused as NodeRefused
-    from .base.images import Registration as Registration
-    from .compliance.report import Compliance as Compliance
-    from .detecting import Detected as Detected
-    from .keys import read_key as read_key
-    from .keys import read_view_key as read_view_key
-    from .marking.asynchronous import AsyncMarkingClient as AsyncMarkingClient
-    from .marking.queue import BacklogFullError as BacklogFullError
-    from .marking.results import ImageReceipt as ImageReceipt
-    from .marking.results import MarkedImage as MarkedImage
-    from .marking.synchronous import MarkingClient as MarkingClient
-    from .submitting.erasure import ErasureReceipt as ErasureReceipt
-    from .submitting.submission import SubmissionReceipt as SubmissionReceipt
-    from .synchronous import NodeClient as NodeClient
-    from .viewing import SavedImages as SavedImages
+    from ...consensus.audit.judged_absence import JudgedAbsence
+    from ...consensus.audit.outcome import Result
+    from ...consensus.base.signing import LedgerKey
+    from ...consensus.params import Genesis, Params
+    from ...consensus.statement import Statement
+    from ...media.files.finder import LeftOut
+    from ...media.marks.trustmark_reader import TrustMarkReader
+    from ...media.verdict.results import Detection, Finding
+    from .asynchronous import AsyncNodeClient
+    from .auditing.audit import Audit
+    from .auditing.many import Audited
+    from .auditing.proofs import Proof, verify_proof
+    from .base.answers import (
+        Account,
+        BlockName,
+        NodeStatus,
+        Proposals,
+        Receipt,
+        Roles,
+        StatementStatus,
+        Upgrades,
+    )
+    from .base.api import NodeApi
+    from .base.checkpoints import Checkpoints
+    from .base.errors import (
+        CheckFailedError,
+        ClientError,
+        NotFoundError,
+        RefusedError,
+        UnreachableError,
+        UsageError,
+    )
+    from .base.events import Event, ReceiptEvent, TipEvent
+    from .base.http import NodeBusy, NodeRefused
+    from .base.images import PerceptualMatch, PerceptualSearch, Registration
+    from .base.registry import BatchImage, ImageStatus, RegisteredStep
+    from .compliance.report import Compliance
+    from .detecting import Detected
+    from .keys import read_key, read_view_key
+    from .marking.asynchronous import AsyncMarkingClient
+    from .marking.queue import BacklogFullError
+    from .marking.results import ImageReceipt, MarkedImage
+    from .marking.synchronous import MarkingClient
+    from .submitting.erasure import ErasureReceipt
+    from .submitting.submission import SubmissionReceipt
+    from .synchronous import NodeClient
+    from .viewing import SavedImages
 
-_PLACES = {
-    "AsyncMarkingClient": "marking.asynchronous",
-    "AsyncNodeClient": "asynchronous",
-    "Audit": "auditing.audit",
-    "Audited": "auditing.many",
-    "BacklogFullError": "marking.queue",
-    "CheckFailedError": "base.errors",
-    "ClientError": "base.errors",
-    "Compliance": "compliance.report",
-    "Detected": "detecting",
-    "ErasureReceipt": "submitting.erasure",
-    "Event": "base.events",
-    "ImageReceipt": "marking.results",
-    "MarkedImage": "marking.results",
-    "MarkingClient": "marking.synchronous",
-    "NodeApi": "base.api",
-    "NodeBusy": "base.http",
-    "NodeClient": "synchronous",
-    "NodeRefused": "base.http",
-    "NodeStatus": "base.answers",
-    "NotFoundError": "base.errors",
-    "Proof": "auditing.proofs",
-    "Receipt": "base.answers",
-    "ReceiptEvent": "base.events",
-    "RefusedError": "base.errors",
-    "Registration": "base.images",
-    "SavedImages": "viewing",
-    "StatementStatus": "base.answers",
-    "SubmissionReceipt": "submitting.submission",
-    "TipEvent": "base.events",
-    "UnreachableError": "base.errors",
-    "UsageError": "base.errors",
-    "read_key": "keys",
-    "read_view_key": "keys",
-    "verify_proof": "auditing.proofs",
+__all__ = [
+    "Account",
+    "AsyncMarkingClient",
+    "AsyncNodeClient",
+    "Audit",
+    "Audited",
+    "BacklogFullError",
+    "BatchImage",
+    "BlockName",
+    "CheckFailedError",
+    "Checkpoints",
+    "ClientError",
+    "Compliance",
+    "Detected",
+    "Detection",
+    "ErasureReceipt",
+    "Event",
+    "Finding",
+    "Genesis",
+    "ImageReceipt",
+    "ImageStatus",
+    "JudgedAbsence",
+    "LedgerKey",
+    "LeftOut",
+    "MarkedImage",
+    "MarkingClient",
+    "NodeApi",
+    "NodeBusy",
+    "NodeClient",
+    "NodeRefused",
+    "NodeStatus",
+    "NotFoundError",
+    "Params",
+    "PerceptualMatch",
+    "PerceptualSearch",
+    "Proof",
+    "Proposals",
+    "Receipt",
+    "ReceiptEvent",
+    "RefusedError",
+    "RegisteredStep",
+    "Registration",
+    "Result",
+    "Roles",
+    "SavedImages",
+    "Statement",
+    "StatementStatus",
+    "SubmissionReceipt",
+    "TipEvent",
+    "TrustMarkReader",
+    "UnreachableError",
+    "Upgrades",
+    "UsageError",
+    "read_key",
+    "read_view_key",
+    "verify_proof",
+]
+
+_MODULES = {
+    "...consensus.audit.judged_absence": "JudgedAbsence",
+    "...consensus.audit.outcome": "Result",
+    "...consensus.base.signing": "LedgerKey",
+    "...consensus.params": "Genesis Params",
+    "...consensus.statement": "Statement",
+    "...media.files.finder": "LeftOut",
+    "...media.marks.trustmark_reader": "TrustMarkReader",
+    "...media.verdict.results": "Detection Finding",
+    ".asynchronous": "AsyncNodeClient",
+    ".auditing.audit": "Audit",
+    ".auditing.many": "Audited",
+    ".auditing.proofs": "Proof verify_proof",
+    ".base.answers": "Account BlockName NodeStatus Proposals Receipt Roles StatementStatus Upgrades",
+    ".base.api": "NodeApi",
+    ".base.checkpoints": "Checkpoints",
+    ".base.errors": "CheckFailedError ClientError NotFoundError RefusedError UnreachableError UsageError",
+    ".base.events": "Event ReceiptEvent TipEvent",
+    ".base.http": "NodeBusy NodeRefused",
+    ".base.images": "PerceptualMatch PerceptualSearch Registration",
+    ".base.registry": "BatchImage ImageStatus RegisteredStep",
+    ".compliance.report": "Compliance",
+    ".detecting": "Detected",
+    ".keys": "read_key read_view_key",
+    ".marking.asynchronous": "AsyncMarkingClient",
+    ".marking.queue": "BacklogFullError",
+    ".marking.results": "ImageReceipt MarkedImage",
+    ".marking.synchronous": "MarkingClient",
+    ".submitting.erasure": "ErasureReceipt",
+    ".submitting.submission": "SubmissionReceipt",
+    ".synchronous": "NodeClient",
+    ".viewing": "SavedImages",
 }
-"""The module that defines each exported name. Imports are lazy, since every command loads this package."""
+"""The exported names, by the module that defines them. Imports are lazy, since every command loads this package."""
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _PLACES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f".{_PLACES[name]}", __name__), name)
+    for module, names in _MODULES.items():
+        if name in names.split():
+            return getattr(import_module(module, __name__), name)
+    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_PLACES})
+    return sorted({*globals(), *__all__})

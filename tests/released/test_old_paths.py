@@ -133,7 +133,7 @@ def test_the_manual_names_the_whole_python_api() -> None:
 
     section = (ROOT / "docs" / "compatibility.md").read_text("utf-8").partition("## Python API")[2]
     named = set(re.findall(r"`(\w+)`", section.partition("\n## ")[0]))
-    assert named == {*client._PLACES, *marks.__all__, *anonymization.__all__}
+    assert named == {*client.__all__, *marks.__all__, *anonymization.__all__}
 
 
 def test_errors_of_the_client_are_caught_by_their_old_names() -> None:

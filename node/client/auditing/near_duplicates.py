@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from ....media.pixels.image import Pixels
     from ....media.pixels.query_transforms import Reading
     from ..base.api import NodeApi
-    from ..base.images import LookMatch
+    from ..base.images import PerceptualMatch
     from .audited_image import AuditedImage
 
 
@@ -34,7 +34,7 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
     for item in alone:
         found = found.joined(await client.search_looks([item], limit=NOMINATED_MAX))
 
-    async def examine(match: LookMatch) -> Candidate | None:
+    async def examine(match: PerceptualMatch) -> Candidate | None:
         reading = readings.get(match.look or image.look)
         if reading is None:
             return None
@@ -57,7 +57,9 @@ async def compare_registered(
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
 
-def _examine(image: AuditedImage, reading: Reading, match: LookMatch, data: bytes | None) -> Candidate | None:
+def _examine(
+    image: AuditedImage, reading: Reading, match: PerceptualMatch, data: bytes | None
+) -> Candidate | None:
     """Compare the image with a candidate's file. Return None if the file or the distance is not what the node claimed."""
     from ....media.pixels.perceptual import hamming, perceptual_hash
 

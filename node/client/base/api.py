@@ -24,8 +24,8 @@ from .answers import (
 )
 from .errors import CheckFailedError, NotFoundError, RefusedError
 from .http import MAX_ANSWER_BYTES, OCTETS, Connection, NodeRefused
-from .images import LookMatch, LookSearch, Registration
-from .registry import FoundImage, RegisteredImage, RegisteredStep
+from .images import PerceptualMatch, PerceptualSearch, Registration
+from .registry import BatchImage, ImageStatus, RegisteredStep
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -217,24 +217,24 @@ class NodeApi(Connection):
 
     async def batch_images(
         self, batch: bytes, *, cluster: int | None = None
-    ) -> AsyncGenerator[RegisteredImage, None]:
+    ) -> AsyncGenerator[BatchImage, None]:
         """Yield the images of a batch, or of one of its clusters, page after page."""
         query = {} if cluster is None else {"cluster": str(cluster)}
         while True:
             page = Fields.of("images", await self.get(f"/v1/batches/{batch.hex()}/images", query))
             for item in page.objects("images"):
-                yield RegisteredImage.of(item)
+                yield BatchImage.of(item)
             if page.is_null("next_first"):
                 return
             query["first"] = str(page.number("next_first"))
 
-    async def find(self, digests: Sequence[bytes]) -> tuple[FoundImage, ...]:
+    async def find(self, digests: Sequence[bytes]) -> tuple[ImageStatus, ...]:
         """Look up many pixel hashes or file hashes at once, and return the registration status of each."""
-        found: list[FoundImage] = []
+        found: list[ImageStatus] = []
         for start in range(0, max(len(digests), 1), LOOK_UPS_PER_REQUEST):
             content = {"hashes": [digest.hex() for digest in digests[start : start + LOOK_UPS_PER_REQUEST]]}
             answer = Fields.of("images", await self.call("POST", "/v1/look-ups", content=content))
-            found += map(FoundImage.of, answer.objects("images"))
+            found += map(ImageStatus.of, answer.objects("images"))
         return tuple(found)
 
     async def evidence(self, digest: bytes, claim: int) -> bytes:
@@ -281,15 +281,15 @@ class NodeApi(Connection):
         content: bytes = await self._request("GET", f"/v1/absence/{pixel_hash.hex()}", octets=True)
         return content
 
-    async def looks(self, look: bytes, *, max_distance: int, limit: int) -> tuple[LookMatch, ...]:
+    async def looks(self, look: bytes, *, max_distance: int, limit: int) -> tuple[PerceptualMatch, ...]:
         """Return the registered images whose perceptual hash is within `max_distance` bits of `look`."""
         return await self.alike([(look, max_distance)], limit=limit)
 
-    async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[LookMatch, ...]:
+    async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[PerceptualMatch, ...]:
         """Return only the matches of `search_looks`, without the flag that says whether the search was complete."""
         return (await self.search_looks(asked, limit=limit)).matches
 
-    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
+    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
         """Search for registered images near any of the (perceptual hash, maximum distance) pairs in `asked`.
 
         The second pair's distance is used for all later pairs. A node of release 7d22a30 takes one request
@@ -303,7 +303,7 @@ class NodeApi(Connection):
                 "also_distance": str(others[0][1]),
             }
         answer = Fields.of("looks", await self.get(f"/v1/looks/{first.hex()}", query))
-        found = LookSearch.of(answer, first)
+        found = PerceptualSearch.of(answer, first)
         if "also" not in answer.content:
             for item in others:
                 found = found.joined(await self.search_looks([item], limit=limit))

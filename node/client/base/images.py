@@ -10,7 +10,7 @@ from .answers import Fields
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LookMatch:
+class PerceptualMatch:
     """A registered image that the node reports as close to a perceptual hash."""
 
     distance: int
@@ -34,10 +34,10 @@ class LookMatch:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LookSearch:
+class PerceptualSearch:
     """The result of a perceptual hash search, from `GET /v1/looks/{look}`."""
 
-    matches: tuple[LookMatch, ...]
+    matches: tuple[PerceptualMatch, ...]
     """The matches, nearest first. Images of pruned batches are omitted, because the node cannot prove them."""
     scanned: int
     is_complete: bool
@@ -47,7 +47,7 @@ class LookSearch:
     def of(cls, fields: Fields, look: bytes) -> Self:
         """Parse the response to a search for the perceptual hash `look`."""
         matches = (
-            LookMatch.of(item)
+            PerceptualMatch.of(item)
             for item in fields.objects("matches")
             if not Fields.of("claim", item.content.get("claim")).flag("pruned")
         )
@@ -57,9 +57,9 @@ class LookSearch:
             is_complete=fields.flag("complete"),
         )
 
-    def joined(self, other: LookSearch) -> LookSearch:
+    def joined(self, other: PerceptualSearch) -> PerceptualSearch:
         """Merge the results of two searches."""
-        return LookSearch(
+        return PerceptualSearch(
             matches=tuple(sorted((*self.matches, *other.matches), key=lambda match: match.distance)),
             scanned=max(self.scanned, other.scanned),
             is_complete=self.is_complete and other.is_complete,

@@ -42,7 +42,7 @@ class RegisteredStep:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RegisteredImage:
+class BatchImage:
     """One image in a node's listing of a batch."""
 
     index: int
@@ -67,7 +67,7 @@ class RegisteredImage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FoundImage:
+class ImageStatus:
     """The registration status of one hash in a bulk lookup (`POST /v1/look-ups`)."""
 
     hash: bytes

@@ -18,7 +18,7 @@ from .targets import Claim, Target, claims_of, is_administrator, oldest_claim
 if TYPE_CHECKING:
     from ..base.answers import StatementStatus
     from ..base.api import NodeApi
-    from ..base.registry import FoundImage
+    from ..base.registry import ImageStatus
     from .authoring import Author
     from .outbox import Outbox
 
@@ -135,7 +135,7 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
     )
 
 
-async def _belongs_to_another(client: NodeApi, file: FoundImage, author: bytes) -> bool:
+async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:
     """Return whether another key registered a file first. A bulk lookup alone may have matched a pixel hash instead."""
     if file.file_author in {None, author}:
         return False

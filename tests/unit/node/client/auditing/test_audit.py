@@ -21,7 +21,7 @@ from facechain.node.client.auditing.audit import Audit, Result, Unproven, audit_
 from facechain.node.client.auditing.audited_image import AuditedImage, open_image
 from facechain.node.client.auditing.trust_store import Keeper
 from facechain.node.client.base.api import NodeApi
-from facechain.node.client.base.images import LookMatch, LookSearch
+from facechain.node.client.base.images import PerceptualMatch, PerceptualSearch
 from facechain.node.clock_health import ClockTrouble
 from support.api_thread import ApiThread
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_genesis, make_stage
@@ -158,9 +158,11 @@ class OtherObject(NodeApi):
 class FalseLikeness(NodeApi):
     """Calls any image an altered copy of a registered one."""
 
-    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
-        match = LookMatch(distance=1, pixel_hash=PICTURES[0].pixel_hash, file_hash=PICTURES[0].file_hash)
-        return LookSearch(matches=(match,), scanned=1, is_complete=True)
+    async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
+        match = PerceptualMatch(
+            distance=1, pixel_hash=PICTURES[0].pixel_hash, file_hash=PICTURES[0].file_hash
+        )
+        return PerceptualSearch(matches=(match,), scanned=1, is_complete=True)
 
 
 def put_objects(node: ApiThread) -> None:
@@ -399,7 +401,7 @@ def test_the_look_in_viewers_has_the_whole_distance_and_other_readings_theirs(
     asked: list[int] = []
 
     class Listening(NodeApi):
-        async def search_looks(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> LookSearch:
+        async def search_looks(self, looks: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
             asked.extend(distance for _, distance in looks)
             return await super().search_looks(looks, limit=limit)
 
