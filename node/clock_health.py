@@ -37,8 +37,8 @@ class ClockHealth:
         self._limit_ms = limit_ms
         self._wall_ms = wall_ms
         self._steady_ms = steady_ms
-        self._apart_ms = wall_ms() - steady_ms()
-        self._set_since_ms: int | None = None
+        self._offset_ms = wall_ms() - steady_ms()
+        self._jumped_at_ms: int | None = None
 
     def trouble(
         self, *, tip_ms: int, blocks_ahead_ms: int, peers_ahead_ms: int | None
@@ -81,15 +81,15 @@ class ClockHealth:
     def _jump_ms(self) -> int:
         """Return the size of a recent jump of the wall clock; 0 if there was none in the last `SETTLE_MS`."""
         steady = self._steady_ms()
-        jump = self._wall_ms() - steady - self._apart_ms
+        jump = self._wall_ms() - steady - self._offset_ms
         if abs(jump) <= self._limit_ms:
-            self._set_since_ms = None
+            self._jumped_at_ms = None
             return 0
-        if self._set_since_ms is None:
-            self._set_since_ms = steady
-        if steady - self._set_since_ms < SETTLE_MS:
+        if self._jumped_at_ms is None:
+            self._jumped_at_ms = steady
+        if steady - self._jumped_at_ms < SETTLE_MS:
             return jump
-        self._apart_ms, self._set_since_ms = self._apart_ms + jump, None
+        self._offset_ms, self._jumped_at_ms = self._offset_ms + jump, None
         return 0
 
 

@@ -131,7 +131,7 @@ class ApiServer:
     def port(self) -> int:
         """The port that the server listens on, which the system chose if port 0 was configured."""
         if self._runner is None:
-            raise RuntimeError("expected an entered ApiServer, got one that does not listen")
+            raise RuntimeError("the ApiServer is not listening; use it in an `async with` block")
         return self._port
 
     @property

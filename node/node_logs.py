@@ -72,8 +72,8 @@ def tells_of_this_node(record: logging.LogRecord) -> bool:
 
     aiohttp logs a traceback for each one, which would let anyone fill the log.
     """
-    told = record.exc_info
-    return not (isinstance(told, tuple) and isinstance(told[1], HttpProcessingError))
+    info = record.exc_info
+    return not (isinstance(info, tuple) and isinstance(info[1], HttpProcessingError))
 
 
 class Repeats(logging.Filter):
@@ -93,10 +93,10 @@ class Repeats(logging.Filter):
             return True
         known = vars(record)
         if IS_NEWS not in known:
-            known[IS_NEWS] = self._is_news(record)
+            known[IS_NEWS] = self._is_first_in_interval(record)
         return bool(known[IS_NEWS])
 
-    def _is_news(self, record: logging.LogRecord) -> bool:
+    def _is_first_in_interval(self, record: logging.LogRecord) -> bool:
         kind, now = (record.name, record.getMessage()), self._clock()
         since, left_out = self._seen.get(kind, (now - REPEAT_SECONDS, 0))
         if now - since < REPEAT_SECONDS:

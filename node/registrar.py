@@ -73,7 +73,7 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
         is_archive = content.startswith(ARCHIVE_STARTS)
         try:
             if is_archive:
-                await in_thread(_keep, content, file)
+                await in_thread(_write_archive, content, file)
             async with AsyncNodeClient(api, token=token, data_dir=folder, patience_seconds=0) as client:
                 receipt = await client.submit(
                     file if is_archive else [content], key=key, timeout_seconds=TIMEOUT_SECONDS
@@ -84,7 +84,7 @@ async def register(content: bytes, *, key: LedgerKey, api: str, token: str) -> d
 
 
 @dataclass(slots=True, kw_only=True)
-class _Opened:
+class _OpenClient:
     """An open marking client for one key, with the counters that decide when it is idle."""
 
     client: AsyncMarkingClient
@@ -104,7 +104,7 @@ class MarkingClients:
     def __init__(self, config: NodeConfig, network_id: bytes) -> None:
         self._config = config
         self._network_id = network_id
-        self._opened: dict[bytes, _Opened] = {}
+        self._opened: dict[bytes, _OpenClient] = {}
         self._opening = asyncio.Lock()
         self._closing = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
@@ -159,7 +159,7 @@ class MarkingClients:
         """Yield the marking client for the sender's key, and convert its errors to `ApiProblem`s."""
         async with self._opening:
             if self._closing.is_set():
-                raise _come_again(503, "busy", _STOPPING)
+                raise _retry_later(503, "busy", _STOPPING)
             opened = self._opened.get(sender.key.public) or await self._open(sender)
         opened.requests += 1
         try:
@@ -168,16 +168,16 @@ class MarkingClients:
             raise _problem(error, str(self._config.data_dir)) from error
         except OSError as error:
             _log.error("a marked image could not be registered: %s", error)
-            raise _come_again(503, "store-unavailable", "this node cannot write to its disk") from error
+            raise _retry_later(503, "store-unavailable", "this node cannot write to its disk") from error
         except RuntimeError as error:  # raised by a closed client
             if not self._closing.is_set():
                 raise
-            raise _come_again(503, "busy", _STOPPING) from error
+            raise _retry_later(503, "busy", _STOPPING) from error
         finally:
             opened.requests -= 1
             opened.was_used = True
 
-    async def _open(self, sender: Sender) -> _Opened:
+    async def _open(self, sender: Sender) -> _OpenClient:
         certificate, key = self._config.certificate_files
         client = AsyncMarkingClient(
             sender.api,
@@ -197,7 +197,7 @@ class MarkingClients:
         except (ModuleNotFoundError, OSError, CertificateError, TooOpen, ClientError) as error:
             _log.error("this node cannot mark images: %s", error)
             raise ApiProblem(501, "marking-unavailable", _why_unavailable(error)) from error
-        opened = self._opened[sender.key.public] = _Opened(client=client)
+        opened = self._opened[sender.key.public] = _OpenClient(client=client)
         task = asyncio.create_task(self._close_when_idle(sender.key.public, stack), name="marking client")
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -229,11 +229,11 @@ def _why_unavailable(error: Exception) -> str:
     return "this node cannot mark images; its log says why"
 
 
-def _come_again(status: int, code: str, message: str) -> ApiProblem:
+def _retry_later(status: int, code: str, message: str) -> ApiProblem:
     return ApiProblem(status, code, message, headers={"Retry-After": str(RETRY_AFTER_SECONDS)})
 
 
-def _keep(content: bytes, file: Path) -> None:
+def _write_archive(content: bytes, file: Path) -> None:
     """Check an uploaded zip archive against the limits for one request, and write it to `file`."""
     try:
         with open_zip(BytesIO(content), max_members=FILES_MAX) as archive:
@@ -241,9 +241,9 @@ def _keep(content: bytes, file: Path) -> None:
     except ArchiveUnreadable as error:
         raise UsageError("archive", expected=error.expected, got=error.got) from error
     if any(is_archive_name(path) for path, _ in members):
-        raise UsageError("archive", expected="images", got="an archive in it")
+        raise UsageError("the archive contains another archive", advice="put the images directly into it")
     if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:
-        raise UsageError("archive", expected=f"at most {UNPACKED_BYTES_MAX} bytes unpacked", got="more")
+        raise UsageError(f"the archive unpacks to more than {UNPACKED_BYTES_MAX} bytes", advice="split it")
     file.write_bytes(content)
 
 
@@ -256,11 +256,11 @@ def _problem(error: ClientError, folder: str) -> ApiProblem:
             return ApiProblem(RULE_STATUS.get(error.code, 422), error.code, message)
         return ApiProblem(429, error.code, message, headers={"Retry-After": f"{seconds:.0f}"})
     if isinstance(error, BacklogFullError):
-        return _come_again(429, "backlog-full", message)
+        return _retry_later(429, "backlog-full", message)
     if isinstance(error, NotFoundError):
         return ApiProblem(404, "not-marked", message)
     if isinstance(error, UsageError):
         for advice, over_http in _ADVICE_OVER_HTTP:
             message = message.replace(advice, over_http)
         return ApiProblem(400, "image-refused", message, expected=error.expected, got=error.got)
-    return _come_again(503, "busy", message)
+    return _retry_later(503, "busy", message)

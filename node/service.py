@@ -138,7 +138,7 @@ class Node:
             grant.subject for grant in chain.genesis.grants if grant.role is SEALING_ROLE
         )
         self.clock = ClockHealth(chain.params.future_limit_ms, wall_ms=clock_ms, steady_ms=steady_ms)
-        self._clock_trouble_said: str | None = None
+        self._logged_clock_advice: str | None = None
         self._rate = BlockRate(RATE_WINDOW_SECONDS, time.monotonic())
         self.version_watch = VersionWatch(chain)
         self.reorgs = ReorgWatch(
@@ -377,7 +377,7 @@ class Node:
         now_ms = clock_ms()  # read before the check, so that a later jump of the clock cannot date a block
         clock = self.clock_trouble()
 
-        def look() -> MiningSituation:
+        def read_situation() -> MiningSituation:
             with self.chain.snapshot() as reader:
                 self._is_sole_producer = producers_at(reader, self.chain.tree.tip.height + 1) == {producer}
             with self.chain.view() as view:
@@ -394,7 +394,7 @@ class Node:
                     takes_several=True,
                 )
 
-        return await self.runner.call(look)
+        return await self.runner.call(read_situation)
 
     async def build_template(self, *, producer: bytes, now_ms: int) -> Template:
         """Build a template for the next block on the tip. Raise ConsensusError if no valid block is possible."""
@@ -450,9 +450,9 @@ class Node:
             peers_ahead_ms=self.hub.clocks.median_ms(at_least=1),
         )
         cure = None if found is None else found.cure
-        if found is not None and cure != self._clock_trouble_said:
+        if found is not None and cure != self._logged_clock_advice:
             _log.warning("%s%s", found, "; mining is paused" if found.pauses_mining and self.miner else "")
-        self._clock_trouble_said = cure
+        self._logged_clock_advice = cure
         return found
 
     def peers(self) -> Sequence[PeerInfo]:

@@ -97,22 +97,22 @@ class AsyncNodeClient:
         self._network = network
         self._data_dir = DataDir(root=Path(folder).expanduser()) if folder else None
         self._patience_seconds = patience_seconds
-        self._open = AsyncExitStack()
+        self._exit_stack = AsyncExitStack()
         self._api: NodeApi | None = None
         self._trusted: bytes | None = None
-        self._kept: Outbox | None = None
+        self._cached_outbox: Outbox | None = None
         self._scratch: Path | None = None
 
     async def __aenter__(self) -> Self:
         token = api_token(self._data_dir) if self._token is None else self._token
         self._trusted = await in_thread(read_network, self._network, self._data_dir)
         api = NodeApi(self.address, token=token, patience_seconds=self._patience_seconds)
-        self._api = await self._open.enter_async_context(api)
+        self._api = await self._exit_stack.enter_async_context(api)
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        self._api = self._kept = self._scratch = None
-        await self._open.aclose()
+        self._api = self._cached_outbox = self._scratch = None
+        await self._exit_stack.aclose()
 
     @property
     def api(self) -> NodeApi:
@@ -134,7 +134,7 @@ class AsyncNodeClient:
 
     async def audit(self, image: Image) -> Audit:
         """Trace an image to its origin. The node's evidence is verified locally, so the node need not be trusted."""
-        keeper = self._keeper()
+        keeper = self._trust_store()
         if isinstance(image, str):
             return await audit_hash(self.api, read_digest(image), trusted=self._trusted, keeper=keeper)
         found = await in_thread(_read, image)
@@ -145,7 +145,7 @@ class AsyncNodeClient:
 
         An unreadable image yields a result with an error. The next images are read in the background.
         """
-        return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._keeper())
+        return audit_each(self.api, each_asked(images), trusted=self._trusted, keeper=self._trust_store())
 
     async def detect(
         self,
@@ -192,7 +192,7 @@ class AsyncNodeClient:
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             network_id=self._trusted,
-            keeper=self._keeper(),
+            keeper=self._trust_store(),
         )
 
     async def proof(self, image: Image | Audit) -> Proof:
@@ -204,7 +204,7 @@ class AsyncNodeClient:
         from .auditing.proofs import fetch_proof
 
         found = image if isinstance(image, Audit) else await self.audit(image)
-        return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._keeper())
+        return await fetch_proof(self.api, found, trusted=self._trusted, keeper=self._trust_store())
 
     async def compliance(
         self,
@@ -241,19 +241,21 @@ class AsyncNodeClient:
             trust=TrustLists(signers=roots, time_stamps=tsa_roots),
             trustmarks=trustmarks,
             trusted=self._trusted,
-            keeper=self._keeper(),
+            keeper=self._trust_store(),
         )
 
-    def _keeper(self) -> Keeper | None:
+    def _trust_store(self) -> Keeper | None:
         """Return the trusted network's trust store, in the data directory or else a temporary folder."""
         if self._trusted is None:
             return None
-        return Keeper(self._folder() if self._data_dir is None else self._data_dir.audits, self._trusted)
+        return Keeper(
+            self._temporary_folder() if self._data_dir is None else self._data_dir.audits, self._trusted
+        )
 
-    def _folder(self) -> Path:
+    def _temporary_folder(self) -> Path:
         """Return a temporary folder that is deleted when the client closes."""
         if self._scratch is None:
-            self._scratch = self._open.enter_context(temporary_folder())
+            self._scratch = self._exit_stack.enter_context(temporary_folder())
         return self._scratch
 
     async def submit(
@@ -318,12 +320,12 @@ class AsyncNodeClient:
 
     def _outbox(self) -> Outbox:
         """Return the data directory's outbox, or else a temporary one."""
-        if self._kept is None:
+        if self._cached_outbox is None:
             if self._data_dir is not None:
-                self._kept = Outbox.of(self._data_dir)
+                self._cached_outbox = Outbox.of(self._data_dir)
             else:
-                self._kept = Outbox(self._folder() / "outbox")
-        return self._kept
+                self._cached_outbox = Outbox(self._temporary_folder() / "outbox")
+        return self._cached_outbox
 
     async def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS
@@ -446,9 +448,9 @@ def _read(image: Path | bytes) -> AuditedImage:
 def _read_batch(images: Images, on_progress: Progress, skip_damaged: bool) -> BatchFolder:  # noqa: FBT001
     from .batch.folder import read_batch, read_images
 
-    def tell(done: int, total: int) -> None:
+    def report_progress(done: int, total: int) -> None:
         on_progress("read", done, total)
 
     if isinstance(images, Path):
-        return read_batch(images, on_progress=tell, skip_damaged=skip_damaged)
-    return read_images(images, on_progress=tell)
+        return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
+    return read_images(images, on_progress=report_progress)

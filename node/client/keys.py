@@ -28,7 +28,7 @@ def read_key(path: Path, passphrase: str | None = None) -> LedgerKey:
     from ...consensus.base.signing import LedgerKey
     from ..keys.keystore import read_key_file
 
-    return _opened(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
+    return _load_key(lambda ask: read_key_file(path, LedgerKey, ask), passphrase)
 
 
 def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey:
@@ -36,19 +36,19 @@ def read_view_key(path: Path, passphrase: str | None = None) -> X25519PrivateKey
     from ..keys import view_keys
 
     try:
-        return _opened(lambda ask: view_keys.read_view_key(path, ask), passphrase)
+        return _load_key(lambda ask: view_keys.read_view_key(path, ask), passphrase)
     except FileNotFoundError as error:
         raise NotFoundError(f"the view key {path} does not exist", advice="check the path") from error
 
 
-def _opened(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
+def _load_key(read: Callable[[Callable[[str], bytes]], _Key], passphrase: str | None) -> _Key:
     """Call a key file reader with the passphrase, and convert its errors to `ClientError`s."""
     from ..keys.keystore import KeyFileInvalid, KeyNotFound, KeystoreError
     from ..keys.private_files import TooOpen
 
     def given(name: str) -> bytes:
         if passphrase is None:
-            raise UsageError(f"key {name!r}", expected="its passphrase", got="none")
+            raise UsageError(f"key {name!r} is encrypted", advice="pass its passphrase")
         return passphrase.encode()
 
     try:

@@ -104,7 +104,7 @@ class NodeClient:
 
     def audit_many(self, images: Path | Iterable[Given]) -> Iterator[Audited]:
         """Audit many images and yield one result for each; see `AsyncNodeClient.audit_many`."""
-        yield from self._each(self._client.audit_many(images))
+        yield from self._iterate(self._client.audit_many(images))
 
     def detect(
         self,
@@ -127,7 +127,7 @@ class NodeClient:
         on_left_out: Callable[[LeftOut], object] | None = None,
     ) -> Iterator[Detected]:
         """Run `detect` on many images and yield one result for each; see `AsyncNodeClient.detect_many`."""
-        yield from self._each(
+        yield from self._iterate(
             self._client.detect_many(
                 images, roots=roots, tsa_roots=tsa_roots, trustmarks=trustmarks, on_left_out=on_left_out
             )
@@ -247,18 +247,18 @@ class NodeClient:
 
     def events(self, *, statement: bytes | None = None) -> Iterator[Event]:
         """Yield the node's events, such as new tips and receipts, indefinitely; see `AsyncNodeClient.events`."""
-        yield from self._each(self._client.events(statement=statement))
+        yield from self._iterate(self._client.events(statement=statement))
 
-    def _each(self, items: AsyncGenerator[Found, None]) -> Iterator[Found]:
+    def _iterate(self, items: AsyncGenerator[Found, None]) -> Iterator[Found]:
         """Iterate over an asynchronous generator from blocking code, by running it in the client's thread."""
 
-        async def following() -> tuple[Found] | None:
+        async def next_item() -> tuple[Found] | None:
             async for item in items:
                 return (item,)
             return None
 
         try:
-            while (found := self._run(following())) is not None:
+            while (found := self._run(next_item())) is not None:
                 yield found[0]
         except GeneratorExit:
             if self._thread is not None and self._thread.is_open:

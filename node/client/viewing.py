@@ -101,11 +101,14 @@ def checked_statement(data: bytes, wanted: bytes, network_id: bytes) -> tuple[St
         statement = Statement.decode(data)
         payload = statement.decode_payload()
     except DecodeError as error:
-        raise CheckFailedError("statement", expected=error.expected, got=error.got) from error
+        raise CheckFailedError(
+            f"the node sent a malformed statement {wanted.hex()}: {error.message}"
+        ) from error
     same = statement.id == wanted and sha256(statement.payload) == statement.header.payload_hash
     if not same or not statement.has_valid_signature(network_id):
         raise CheckFailedError(
-            "statement", expected=f"{wanted.hex()}, signed for this network", got="another one"
+            f"the node sent a statement that is not {wanted.hex()}, signed for this network",
+            advice="ask another node",
         )
     return statement, payload
 
@@ -143,7 +146,7 @@ async def find_batch(client: NodeApi, batch_id: bytes, network_id: bytes) -> Sea
     header = statement.header.batch
     if header is None or header.public or not isinstance(payload, ImageBatch):
         got = "a public batch" if header is not None else f"a statement of kind {statement.kind.label}"
-        raise UsageError(f"batch {batch_id.hex()}", expected="a private batch", got=got)
+        raise UsageError(f"{batch_id.hex()} is {got}, not a private batch")
     return SealedBatch(id=batch_id, author=statement.author, header=header, payload=payload)
 
 
@@ -172,7 +175,8 @@ async def granted_key(client: NodeApi, batch: bytes, viewer: X25519PrivateKey, n
             continue
         if (grant.batch, grant.wrapped_key) != (batch, wrapped):
             raise CheckFailedError(
-                f"grant {item.text('id')}", expected="the key that its statement has", got="another one"
+                f"the node sent a key that is not the one in grant {item.text('id')}",
+                advice="ask another node",
             )
         return key
     if ended is not None:
@@ -199,10 +203,10 @@ async def _open_image(client: NodeApi, batch: SealedBatch, key: bytes, number: i
     data = await client.image_object(record.file_hash)
     if data is None:
         return OpenedImage(number=number, record=record, data=None)
-    return await asyncio.to_thread(_opened, number, record, data, key)
+    return await asyncio.to_thread(_decrypt_and_check, number, record, data, key)
 
 
-def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
+def _decrypt_and_check(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedImage:
     """Decrypt one file, and check its file hash and pixel hash against its record."""
     from ...consensus.base.hashing import sha256
     from ...media.files.formats import format_of
@@ -211,12 +215,12 @@ def _opened(number: int, record: Record, sealed: bytes, key: bytes) -> OpenedIma
 
     fault = None
     if sha256(sealed) != record.file_hash:
-        fault = f"expected the file {record.file_hash.hex()}, got {sha256(sealed).hex()}"
+        fault = f"the node's file is not the registered one, {record.file_hash.hex()}"
     else:
         try:
             data = unseal(sealed, key)
             if pixel_hash(decode_image(data)) != record.pixel_hash:
-                fault = f"expected the pixels {record.pixel_hash.hex()}, got others"
+                fault = f"the decrypted pixels are not the registered ones, {record.pixel_hash.hex()}"
         except (SealedFileInvalid, ImageRejected) as error:
             fault = str(error)
     if fault is not None:
@@ -239,9 +243,7 @@ async def authors_key(client: NodeApi, batch_id: bytes, author: LedgerKey, netwo
     batch = await find_batch(client, batch_id, network_id)
     if batch.author != author.public:
         raise RefusedError(
-            f"batch {batch_id.hex()}",
-            expected=f"its author's key {batch.author.hex()}",
-            got=author.public.hex(),
+            f"batch {batch_id.hex()} was registered by another key, {batch.author.hex()}",
             advice="name that key with --key",
         )
     key = content_key(author, batch.header.manifest_hash)
@@ -263,7 +265,7 @@ async def save_images(
 ) -> SavedImages:
     """Decrypt a batch (by its id) or one image of it (by its hash or file) into a folder."""
     network_id = trusted or (await client.status()).network_id
-    batch, numbers = await _find(client, subject, network_id)
+    batch, numbers = await _resolve_subject(client, subject, network_id)
     key = await _content_key(client, batch, opener, network_id)
     saved = SavedImages(batch=batch.id, folder=folder)
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -277,7 +279,9 @@ async def save_images(
     return saved
 
 
-async def _find(client: NodeApi, subject: Path | bytes, network_id: bytes) -> tuple[SealedBatch, range]:
+async def _resolve_subject(
+    client: NodeApi, subject: Path | bytes, network_id: bytes
+) -> tuple[SealedBatch, range]:
     """Resolve a batch id, image hash or image file to a private batch and the record numbers to save."""
     from .auditing.audited_image import open_image
 
@@ -350,5 +354,7 @@ async def draft_grant(
     try:
         wrapped = view_keys.wrap(secret, encryption_key, about)
     except ValueError as error:
-        raise CheckFailedError("encryption key", expected="an X25519 key", got=str(error)) from error
+        raise CheckFailedError(
+            f"viewer {viewer.hex()} has an invalid X25519 encryption key: {error}"
+        ) from error
     return ViewGrant(batch=batch, viewer=viewer, wrapped_key=wrapped, until_height=until_height)

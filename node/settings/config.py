@@ -349,7 +349,7 @@ def _read(key: str, value: object, place: str, base: Path, *, is_text: bool) -> 
     try:
         result = kind.read(kind.text(value) if is_text and isinstance(value, str) else value)
     except (ValueError, RuntimeError) as error:  # RuntimeError: a home directory (~user) that does not exist
-        raise ConfigError(f"{place}: expected {kind.expected}, got {_shown(value)}") from error
+        raise ConfigError(f"{place} must be {kind.expected}, not {_shown(value)}") from error
     return (base / result).absolute() if isinstance(result, Path) else result
 
 

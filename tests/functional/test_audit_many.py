@@ -165,7 +165,7 @@ def test_programs_audit_many_as_an_iterator(faces: Path, capsys: Capture) -> Non
     assert [item.audit is not None for item in found] == [True] * 6 + [False] * 2
     assert {str(item.audit.result) for item in found[:6] if item.audit} == {"verified"}
     assert found[4].name == "image 1"
-    assert "expected 64 hex digits" in str(found[6].error)
+    assert "is not a hash of 64 hex digits" in str(found[6].error)
 
 
 def test_each_image_has_an_answer_though_blocks_arrive_meanwhile(faces, keeper):

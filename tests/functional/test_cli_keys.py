@@ -146,7 +146,9 @@ def test_failures_are_one_line_and_a_code(
 def test_a_node_that_is_down_is_one_line_and_a_code(tmp_path: Path, silent: str) -> None:
     done = facechain(tmp_path, "role", "list", "--api", silent)
     assert (done.returncode, done.stdout) == (4, "")
-    assert re.fullmatch(rf"error: node at {silent}: .* refused; .*\n", done.stderr), done.stderr
+    assert re.fullmatch(rf"error: could not reach the node at {silent}: .* refused; .*\n", done.stderr), (
+        done.stderr
+    )
 
 
 def test_wrong_passphrase_is_refused_in_one_line(tmp_path: Path) -> None:

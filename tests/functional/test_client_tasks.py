@@ -109,7 +109,7 @@ def test_compliance_refuses_what_is_no_batch(client: NodeClient) -> None:
 def test_one_image_of_a_batch_is_withdrawn(client: NodeClient) -> None:
     batch = registered(client, IMAGES[:2])
     for record in (-1, 2):
-        with pytest.raises(UsageError, match="expected 0 to 1"):
+        with pytest.raises(UsageError, match="numbered 0 to 1"):
             client.retract(batch, key=SUBMITTER, reason="shows a person", record=record)
     assert client.retract(batch, key=SUBMITTER, reason="shows a person", record=1, wait=1).confirmations == 1
     assert [client.audit(image).result for image in IMAGES[:2]] == ["verified", "withdrawn"]

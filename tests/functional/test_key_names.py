@@ -57,7 +57,7 @@ def test_look_alikes_and_misplaced_names_are_refused(named: ApiThread, capsys: C
     other = PRODUCER.public.hex()
     for arguments, text in (
         (("submitter", other, "--grant", "--name", "Ex\u0430mple-Lab"), "could be confused with"),
-        (("submitter", other, "--grant", "--name", "a;b"), "option --name: expected 1 to 64 letters"),
+        (("submitter", other, "--grant", "--name", "a;b"), "--name must be 1 to 64 letters"),
         (
             ("producer", other, "--grant", "--name", "Other"),
             "this key already has the role producer",

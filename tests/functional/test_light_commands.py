@@ -55,7 +55,7 @@ def test_headers_are_kept_continued_and_hold_proofs(
     code, err = failure(
         capsys, "verify", picture, str(proof), "--headers", str(chain), "--network", "ab" * 32
     )
-    assert (code, "network: expected abab" in err) == (2, True)
+    assert (code, "not to abab" in err) == (2, True)
 
 
 def test_a_role_is_proven_and_verified_without_a_node(
@@ -124,7 +124,7 @@ def test_bad_files_and_options_are_one_clear_line(keeper: ApiThread, tmp_path: P
         (("verify", str(role), "--headers", str(other)), 3, "expected a facechain headers file"),
         (("verify", str(role), str(role), "--height", "1"), 3, "--height applies only to a role proof"),
         (("headers", "sync", "--out", str(other)), 3, "expected a facechain headers file"),
-        (("headers", "sync", "--out", str(chain), "--network", "ab" * 32), 2, "network: expected abab"),
+        (("headers", "sync", "--out", str(chain), "--network", "ab" * 32), 2, "not to abab"),
         (("role", "prove", PRODUCER.public.hex(), "producer", "--out", str(other), "--network", "ab" * 32), 2, "network"),
         (("role", "prove", "ab", "producer", "--out", str(other)), 1, "ab"),
         (("role", "prove", PRODUCER.public.hex(), "producer", "--out", str(other), "--height", "4"), 3,

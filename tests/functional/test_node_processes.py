@@ -134,7 +134,7 @@ def test_a_peer_of_another_network_is_one_clear_line(network: NetworkRecord, tmp
 @pytest.mark.parametrize(
     "text, words",
     [
-        ("listen = 7440\n", ("listen", "expected HOST:PORT", "7440")),
+        ("listen = 7440\n", ("listen", "must be HOST:PORT", "7440")),
         ("listen = \n", ("is not valid TOML", "line 1")),
         ("minig = true\n", ("'minig'", "did you mean")),
         ("\x00\xff", ("is not UTF-8 text", "0xff")),

@@ -183,13 +183,13 @@ def test_what_cannot_be_withdrawn_is_refused(batch: dict[str, Any], capsys: Capt
         (("sam", "ab" * 32), 1, "neither on the chain nor in this node's mempool"),
         (("sam", "ab"), 3, "ab is neither an existing file nor a hash of 64 hex digits"),
         (("sam", " a" * 32), 3, "is neither an existing file nor a hash of 64 hex digits"),
-        (("sam", batch["id"], "--record", "4"), 3, "option --record: expected 0 to 3, got 4"),
+        (("sam", batch["id"], "--record", "4"), 3, "no --record 4: its images are numbered 0 to 3"),
         (("nobody", batch["id"]), 1, "nobody"),
     )
     for arguments, code, text in cases:
         assert text in refused(capsys, code, *retract(*arguments)), arguments
     long = refused(capsys, 3, "retract", batch["id"], "--key", "sam", "--reason", "x" * 513)
-    assert "option --reason: expected" in long
+    assert "--reason must be" in long
     assert story(capsys, image(batch, 2))["record_retractions"] == []
 
 
@@ -206,11 +206,11 @@ def test_only_the_registered_pixels_are_attested(
     def attest(path: object, *more: str, code: int) -> str:
         return refused(capsys, code, "attest", str(path), "--key", "carol", *more)
 
-    assert "got an altered copy of a registered image" in attest(tmp_path / "changed.png", code=2)
-    assert "got an image that is not registered" in attest(tmp_path / "green.png", code=1)
-    assert "option --claim: expected 0 to 0, got 1" in attest(image(faces, 1), "--claim", "1", code=3)
+    assert "it is an altered copy of a registered image" in attest(tmp_path / "changed.png", code=2)
+    assert "attested: it is not registered" in attest(tmp_path / "green.png", code=1)
+    assert "--claim must be from 0 to 0, not 1" in attest(image(faces, 1), "--claim", "1", code=3)
     assert "does not exist" in attest(tmp_path / "none.png", code=3)
-    assert "option --note: expected" in attest(image(faces, 1), "--note", "x" * 513, code=3)
+    assert "--note must be" in attest(image(faces, 1), "--note", "x" * 513, code=3)
     assert "unauthorized-author" in refused(capsys, 5, "attest", image(faces, 1), "--key", "stranger")
 
 

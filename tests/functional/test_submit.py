@@ -171,7 +171,7 @@ def test_what_a_program_left_is_resumed_by_the_command(
     assert (code, "its key is not known; name the key with --key" in err) == (3, True)
     (receipt,) = output(capsys, "submit", "--resume", "--key", "sam")["receipts"]
     assert (receipt["complete"], receipt["images"]) == (True, 1)
-    assert "1 images: expected a folder, a zip archive or an image" in receipt["objects"]["skipped"]
+    assert "1 images does not exist" in receipt["objects"]["skipped"]
 
 
 def test_a_sequence_number_that_was_taken_meanwhile_is_replaced(
@@ -326,7 +326,7 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
     for arguments, message in (
         (submit(tmp_path / "empty"), "at least one image, got none"),
         (submit(tmp_path / "cut"), "a.png: expected a complete image"),
-        (submit(tmp_path / "missing"), "a folder, a zip archive or an image, got nothing there"),
+        (submit(tmp_path / "missing"), "missing does not exist"),
         (["submit"], "--batch PATH or --resume"),
         (["submit", "--resume", "--dry-run"], "--dry-run cannot be used with --resume"),
         (["submit", "--batch", str(tmp_path), "--resume"], "--batch PATH or --resume"),

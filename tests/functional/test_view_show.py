@@ -136,14 +136,14 @@ def test_a_node_that_sends_other_files_is_found_out(
     assert run([*private.shown(), "--json"]) == 2
     out, err = capsys.readouterr()
     assert (json.loads(out)["images"], json.loads(out)["damaged"]) == (0, [0, 1, 2])
-    assert "expected the file" in err
+    assert "the node's file is not the registered one" in err
 
 
 def test_the_author_opens_the_batch_and_others_do_not(private: Private, capsys: Capture) -> None:
     own = ["view", "show", private.id, "--out", str(private.out)]
     assert output(capsys, *own, "--key", "sam")["images"] == 3
     code, error = failure(capsys, *own, "--key", "vera")
-    assert (code, "expected its author's key" in error) == (5, True)
+    assert (code, "was registered by another key" in error) == (5, True)
     assert failure(capsys, *own)[0] == 3
 
 

@@ -158,7 +158,7 @@ def test_a_witness_waits_for_its_node_to_come_back(genesis: Path) -> None:
                 reached = until_final(first)
                 second.end()
                 wait_until(
-                    lambda: "expected an answer" in bob.reports()[-1]["text"],
+                    lambda: "could not reach the node" in bob.reports()[-1]["text"],
                     seconds=SECONDS,
                     what="bob's witness says that it waits",
                 )

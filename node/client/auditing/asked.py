@@ -63,9 +63,7 @@ def read_digest(text: str) -> bytes:
     found = parse_hash(text)
     if found is None:
         raise UsageError(
-            "hash",
-            expected=f"{HASH_DIGITS} hex digits",
-            got=repr(text),
+            f"{text!r} is not a hash of {HASH_DIGITS} hex digits",
             advice="to name a file, pass a pathlib.Path",
         )
     return found

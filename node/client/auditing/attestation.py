@@ -16,40 +16,38 @@ from .audit import Audit, Result
 if TYPE_CHECKING:
     from ....consensus.audit.provenance import Story
 
-_MISSING: Final = {
-    Result.NOT_FOUND: (NotFoundError, "an image that is not registered"),
-    Result.CANNOT_TELL: (CheckFailedError, "one that the node cannot tell about; ask another node"),
-    Result.ALTERED: (CheckFailedError, "an altered copy of a registered image"),
-    Result.FAILED: (CheckFailedError, "a registration whose evidence is not valid"),
-    Result.WITHDRAWN: (CheckFailedError, "one that was withdrawn"),
-    Result.DISPUTED: (CheckFailedError, "one that a disputed key signed"),
-    Result.UNVOUCHED: (CheckFailedError, "one on a chain for which you have no trust anchor"),
+_REFUSALS: Final = {
+    Result.NOT_FOUND: (NotFoundError, "it is not registered"),
+    Result.CANNOT_TELL: (CheckFailedError, "the node cannot tell whether it is registered; ask another node"),
+    Result.ALTERED: (CheckFailedError, "it is an altered copy of a registered image"),
+    Result.FAILED: (CheckFailedError, "the evidence of its registration is not valid"),
+    Result.WITHDRAWN: (CheckFailedError, "it was withdrawn"),
+    Result.DISPUTED: (CheckFailedError, "a disputed key signed it"),
+    Result.UNVOUCHED: (CheckFailedError, "you have no trust anchor for its chain"),
 }
 
 
 def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Story, Attestation]:
     """Return the provenance of registration number `claim` of a verified image, and the payload that attests it."""
-    story = _story(found, claim)
+    story = _verified_provenance(found, claim)
     payload = Attestation(
         batch=story.batch, record=story.record_index, pixel_hash=story.record.pixel_hash, note=note
     )
     try:
         Attestation.decode(payload.encode())
     except DecodeError as error:
-        raise UsageError("option --note", expected=error.expected, got=error.got) from error
+        raise UsageError(f"--note must be {error.expected}, not {error.got}") from error
     return story, payload
 
 
-def _story(found: Audit, number: int) -> Story:
+def _verified_provenance(found: Audit, number: int) -> Story:
     """Return the provenance of registration `number`. Raise a ClientError if it is not verified."""
     if found.result is not Result.VERIFIED:
-        kind, got = _MISSING[found.result]
-        raise kind("image", expected="the pixels of a registered image", got=got)
+        kind, reason = _REFUSALS[found.result]
+        raise kind(f"the image cannot be attested: {reason}")
     if number >= len(found.claims):
-        raise UsageError("option --claim", expected=f"0 to {len(found.claims) - 1}", got=str(number))
+        raise UsageError(f"--claim must be from 0 to {len(found.claims) - 1}, not {number}")
     story = found.claims[number].story
     if story is None:
-        raise CheckFailedError(
-            f"claim {number}", expected="valid evidence", got="evidence that fails a check"
-        )
+        raise CheckFailedError(f"the evidence of claim {number} fails a check, so it cannot be attested")
     return story

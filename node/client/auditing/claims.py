@@ -76,7 +76,7 @@ class ReadyJudge:
             claims = {proof: Evidence.decode(proof) for proof in evidence}
         except DecodeError:
             return None
-        own = self._own(claims)
+        own = self._anchors(claims)
         if not claims or (self._keeper is not None and not _covers(own, claims)):
             return None
         found = judge(tuple(claims.values()), subject or _subject(digest, claims), own)
@@ -85,7 +85,7 @@ class ReadyJudge:
             return None
         return JudgedClaims(judgement=found, proofs=tuple(claims))
 
-    def _own(self, claims: Claims) -> Own:
+    def _anchors(self, claims: Claims) -> Own:
         from ....consensus.audit.judgement import Own
 
         genesis = _genesis_for(self._keeper, claims)

@@ -147,7 +147,9 @@ def check_network(chain: HeaderChain, trusted: bytes | None, source: str) -> Non
     """Raise CheckFailedError if the headers belong to a different network than the trusted one."""
     found = chain.client.genesis.network_id
     if trusted is not None and found != trusted:
-        raise CheckFailedError(f"headers of {source}: network", expected=trusted.hex(), got=found.hex())
+        raise CheckFailedError(
+            f"the headers of {source} belong to network {found.hex()}, not to {trusted.hex()}"
+        )
 
 
 def _refused(source: str, error: ConsensusError) -> CheckFailedError:
@@ -163,5 +165,5 @@ def _content(path: Path) -> bytes:
         if start != HEADERS_MAGIC:
             return start
         if path.stat().st_size > MAX_FILE_BYTES:
-            raise UsageError(str(path), expected=f"at most {MAX_FILE_BYTES} bytes", got=path.stat().st_size)
+            raise UsageError(f"{path} is too large for a headers file: the limit is {MAX_FILE_BYTES:,} bytes")
         return start + file.read()

@@ -165,7 +165,7 @@ def _read_some(asked: Iterator[Asked], count: int) -> list[tuple[str, Item]]:
     from ....media.pixels.plain_png import may_be_plain
 
     found: list[tuple[str, Item | ImageFile]] = []
-    room = GROUP_PIXELS_MAX
+    bytes_left = GROUP_PIXELS_MAX
     for item in islice(asked, count):
         content: Item | ImageFile
         try:
@@ -175,8 +175,8 @@ def _read_some(asked: Iterator[Asked], count: int) -> list[tuple[str, Item]]:
         except ClientError as error:
             content = error
         found.append((item.name, content))
-        room -= _bytes_held(content)
-        if room <= 0:
+        bytes_left -= _bytes_held(content)
+        if bytes_left <= 0:
             break
     small = iter(read_small([(name, item.data) for name, item in found if isinstance(item, ImageFile)]))
     return [(name, next(small) if isinstance(item, ImageFile) else item) for name, item in found]

@@ -45,7 +45,7 @@ async def role_file(node: NodeApi, role: str, key: bytes) -> RoleFile:
         raise CheckFailedError(f"role proof: {error.message}") from error
     if (proof.role.label, proof.key) != (role, key):
         raise CheckFailedError(
-            "role proof", expected=f"{role} {key.hex()}", got=f"{proof.role.label} {proof.key.hex()}"
+            f"the node sent a role proof for {proof.role.label} {proof.key.hex()} instead of {role} {key.hex()}"
         )
     return RoleFile(genesis=genesis.encode(), proof=proof)
 

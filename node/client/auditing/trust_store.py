@@ -37,9 +37,9 @@ class Keeper:
     def __init__(self, folder: Path, network_id: bytes) -> None:
         """Keep the network's files in `folder`, which need not exist yet."""
         self.network_id = network_id
-        self._links = folder / f"{network_id.hex()}.link"
+        self._checkpoint_file = folder / f"{network_id.hex()}.link"
         self._headers = folder / f"{network_id.hex()}.headers"
-        self._held: tuple[tuple[int, int], LightClient] | None = None
+        self._cached_headers: tuple[tuple[int, int], LightClient] | None = None
 
     def own(self, genesis: Genesis | None = None) -> Own:
         """Load the stored trust anchors. Headers are included only if the network's `genesis` is given."""
@@ -53,7 +53,7 @@ class Keeper:
     def remember(self, seen: SeenLink | None) -> None:
         """Store the newest verified checkpoint, if it differs from the stored one."""
         if seen is not None and seen != self._read_link():
-            write_durably(self._links, seen.encode())
+            write_durably(self._checkpoint_file, seen.encode())
 
     async def follow(self, node: NodeApi, digest: bytes | None, genesis: Genesis) -> Own:
         """Synchronise the stored headers with the node as far as they are valid, and return the trust anchors.
@@ -79,7 +79,7 @@ class Keeper:
                 chain = HeaderChain(genesis, headers)
                 await chain.follow(node, now_ms=time.time_ns() // 1_000_000, progress=lambda _: None)
             write_durably(self._headers, headers.keep(HEADERS_KEPT).encode())
-            self._held = self._stamp(), headers
+            self._cached_headers = self._stamp(), headers
         self.remember(seen)
         return Own(network_id=self.network_id, headers=headers, seen=seen)
 
@@ -90,12 +90,12 @@ class Keeper:
 
         try:
             stamp = self._stamp()
-            if self._held is None or self._held[0] != stamp:
+            if self._cached_headers is None or self._cached_headers[0] != stamp:
                 kept = KeptHeaders.decode(self._headers.read_bytes())
-                self._held = stamp, LightClient.from_kept(genesis, kept)
+                self._cached_headers = stamp, LightClient.from_kept(genesis, kept)
         except (FileNotFoundError, ConsensusError):
             return None  # a damaged file is rebuilt from the node's headers
-        return self._held[1]
+        return self._cached_headers[1]
 
     def _stamp(self) -> tuple[int, int]:
         """Return the inode and modification time of the headers file, which change when it is replaced."""
@@ -107,13 +107,13 @@ class Keeper:
         from ....consensus.base.errors import DecodeError
 
         try:
-            return SeenLink.decode(self._links.read_bytes())
+            return SeenLink.decode(self._checkpoint_file.read_bytes())
         except FileNotFoundError:
             return None
         except DecodeError as error:
             # Without the stored checkpoint a forged chain might pass, so the user must decide.
             raise UsageError(
-                f"{self._links}: {error.what}",
+                f"{self._checkpoint_file}: {error.what}",
                 expected=error.expected,
                 got=error.got,
                 advice="restore the file, or remove it to start again from the genesis",

@@ -154,9 +154,7 @@ class NodeApi(Connection):
                 raise RefusedError(f"statement {statement_id.hex()} was dropped: {found.refusal}")
             if loop.time() + poll_seconds > deadline:
                 raise CheckFailedError(
-                    f"statement {statement_id.hex()}",
-                    expected=f"{confirmations} confirmations within {timeout_seconds:g} s",
-                    got=f"{found.confirmations}, {found.receipt}",
+                    f"statement {statement_id.hex()} has {found.confirmations} of {confirmations} confirmations after {timeout_seconds:g} s",
                     advice="the node still has the statement; check again later",
                 )
             await asyncio.sleep(poll_seconds)

@@ -19,7 +19,7 @@ MARGIN_BLOCKS: Final = 6
 """Default depth below the tip at which a block is voted for, since a reorganisation is then unlikely."""
 
 
-class _Block(Protocol):
+class _VotedBlock(Protocol):
     """The block that a vote is for."""
 
     @property
@@ -29,7 +29,7 @@ class _Block(Protocol):
     def hash(self) -> bytes: ...
 
 
-_Vote = TypeVar("_Vote", bound=_Block)
+_Vote = TypeVar("_Vote", bound=_VotedBlock)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -129,11 +129,11 @@ class Checkpoints:
                 return None  # the vote is for this chain, or its block can never become final
             if self.chain.get(vote.height) == vote.hash:
                 return None
-            if not self._came_to_nothing(vote):
+            if not self._cannot_reach_quorum(vote):
                 return vote
         return None
 
-    def _came_to_nothing(self, vote: _Block) -> bool:
+    def _cannot_reach_quorum(self, vote: _VotedBlock) -> bool:
         """Return whether a vote for a block of another branch can never be part of a quorum.
 
         Each administrator votes once for each height. This is the case if so many voted for this chain's

@@ -78,8 +78,8 @@ class NotANode(UnreachableError, AnswerError):
 
     def __init__(self, request: str, *, status: int, advice: str) -> None:
         """`request` is the method and the URL."""
-        super().__init__(request, expected="an answer of a facechain node", got=f"status {status}")
-        self.advice = advice
+        message = f"{request} was answered with status {status} by a server that is not a facechain node"
+        ClientError.__init__(self, message, advice=advice)
         self.status = status
 
 
@@ -141,11 +141,11 @@ class Connection:
     ) -> AsyncGenerator[str, None]:
         """Yield the lines of a streaming response. Raise UnreachableError if it breaks off or stalls."""
         rest = b""
-        with self._named_trouble():
+        with self._connection_errors():
             async with AsyncExitStack() as stack:
                 # The caller may resume this generator from different tasks, so no timeout may span a `yield`.
                 async with asyncio.timeout(silence_seconds):
-                    answer = await stack.enter_async_context(self._ask("GET", path, media, query=query))
+                    answer = await stack.enter_async_context(self._send("GET", path, media, query=query))
                     await self._check(answer, f"GET {self.api}{path}")
                 chunks = answer.chunks()
                 while True:
@@ -179,10 +179,10 @@ class Connection:
         started = clock()
         while True:
             try:
-                with self._named_trouble():
+                with self._connection_errors():
                     async with (
                         asyncio.timeout(self._request_seconds),
-                        self._ask(
+                        self._send(
                             method, path, media, query=query, body=body, content_type=content_type
                         ) as answer,
                     ):
@@ -211,9 +211,9 @@ class Connection:
                 if field == "event":
                     name = value
                 elif field == "data":
-                    yield name, _parsed(value.encode())
+                    yield name, _parse_json(value.encode())
 
-    def _ask(
+    def _send(
         self,
         method: str,
         path: str,
@@ -234,11 +234,11 @@ class Connection:
 
     async def _check(self, answer: Answer, request: str) -> None:
         """Raise the matching ClientError unless the response has a 2xx status."""
-        if not _is_good(answer.status):
-            raise _refusal(request, answer.status, answer.headers, await _read(request, answer))
+        if not _is_success(answer.status):
+            raise _response_error(request, answer.status, answer.headers, await _read(request, answer))
 
     @contextmanager
-    def _named_trouble(self) -> Iterator[None]:
+    def _connection_errors(self) -> Iterator[None]:
         """Convert socket errors, timeouts and HTTP protocol errors to UnreachableError."""
         from h11 import ProtocolError
 
@@ -246,9 +246,7 @@ class Connection:
             yield
         except (ProtocolError, OSError) as error:
             raise UnreachableError(
-                f"node at {self.api}",
-                expected="an answer",
-                got=_reason(error),
+                f"could not reach the node at {self.api}: {_reason(error)}",
                 advice="start the node or check the address" + _proxy_note(),
             ) from error
 
@@ -264,19 +262,19 @@ async def _read(url: str, answer: Answer) -> bytes:
 
 def read_answer(request: str, status: int, headers: Mapping[str, str], content: bytes) -> Any:
     """Return the parsed JSON of a 2xx response. Raise the matching ClientError for any other status."""
-    if not _is_good(status):
-        raise _refusal(request, status, headers, content)
-    value = _parsed(content)
+    if not _is_success(status):
+        raise _response_error(request, status, headers, content)
+    value = _parse_json(content)
     if value is None:
         raise AnswerError(request, expected="JSON", got=content[:GOT_BYTES].decode("utf-8", "replace"))
     return value
 
 
-def _is_good(status: int) -> bool:
+def _is_success(status: int) -> bool:
     return 200 <= status < 300
 
 
-def _parsed(content: bytes) -> Any:
+def _parse_json(content: bytes) -> Any:
     """Return the value of a JSON text, None for anything else."""
     try:
         return json.loads(content)
@@ -284,16 +282,13 @@ def _parsed(content: bytes) -> Any:
         return None
 
 
-def _refusal(request: str, status: int, headers: Mapping[str, str], content: bytes) -> ClientError:
+def _response_error(request: str, status: int, headers: Mapping[str, str], content: bytes) -> ClientError:
     """Return the ClientError for a response whose status is not 2xx."""
-    value = _parsed(content)
+    value = _parse_json(content)
     error = value.get("error") if isinstance(value, dict) else None
     if not isinstance(error, dict):
-        return _foreign_refusal(request, status, headers)
+        return _proxy_error(request, status, headers)
     code, message = str(error.get("code")), str(error.get("message"))
-    parts = {name: error[name] for name in ("expected", "got") if error.get(name) is not None}
-    if parts and "expected" not in message:
-        message = ": ".join((message, ", ".join(f"{name} {text}" for name, text in parts.items())))
     if status == _UNAUTHORIZED:
         what = (
             f"admin token in {ADMIN_TOKEN_VARIABLE}" if code == ADMIN_CODE else f"token in {TOKEN_VARIABLE}"
@@ -310,7 +305,7 @@ def _refusal(request: str, status: int, headers: Mapping[str, str], content: byt
     return NodeRefused(code, message, retry_after_seconds=seconds)
 
 
-def _foreign_refusal(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
+def _proxy_error(request: str, status: int, headers: Mapping[str, str]) -> UnreachableError:
     """Return the error for a failure response that did not come from a node, such as one from a reverse proxy."""
     if status in _BUSY:
         message = f"{request}: a server in front of the node answered with status {status}"
@@ -345,7 +340,7 @@ def _proxy_note() -> str:
 def _reason(error: Exception) -> str:
     """Return a short reason for a connection error, such as `Connection refused`, without the address."""
     if isinstance(error, TimeoutError):
-        return "none in time"
+        return "timed out"
     if isinstance(error, ssl.SSLError):
         return getattr(error, "verify_message", "") or str(error)
     number = getattr(error, "errno", None)

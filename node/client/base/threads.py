@@ -68,16 +68,16 @@ class LoopThread:
         if problem is not None:
             work.close()
             raise RuntimeError(problem)
-        handed = _Handed(work)
+        cancellable = _Cancellable(work)
         try:
-            return asyncio.run_coroutine_threadsafe(handed.run(), self._loop).result()
+            return asyncio.run_coroutine_threadsafe(cancellable.run(), self._loop).result()
         except BaseException:
             with suppress(RuntimeError):  # the loop is already closed
-                self._loop.call_soon_threadsafe(handed.stop)
+                self._loop.call_soon_threadsafe(cancellable.stop)
             raise
 
 
-class _Handed(Generic[Found]):
+class _Cancellable(Generic[Found]):
     """Wraps a coroutine so that it can be cancelled even before the loop has created its task."""
 
     def __init__(self, work: Coroutine[Any, Any, Found]) -> None:

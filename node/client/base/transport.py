@@ -28,17 +28,17 @@ PATH_CHARACTERS: Final = "/%:@!$&'()*+,;=~"
 class Answer:
     """An HTTP response: its status and headers, and its body as a stream."""
 
-    def __init__(self, line: _Line, response: h11.Response) -> None:
+    def __init__(self, line: _HttpConnection, response: h11.Response) -> None:
         """Normalise header names to title case, as in `Retry-After`."""
         self.status: int = response.status_code
         self.headers: Mapping[str, str] = {
             name.decode("ascii").title(): value.decode("latin-1") for name, value in response.headers
         }
-        self._line = line
+        self._connection = line
 
     async def chunks(self) -> AsyncIterator[bytes]:
         """Yield the body in pieces; OSError or `h11.ProtocolError` when it breaks off."""
-        while isinstance(event := await self._line.next_event(), h11.Data):
+        while isinstance(event := await self._connection.next_event(), h11.Data):
             yield bytes(event.data)
 
 
@@ -56,7 +56,7 @@ class Transport:
         if parts.username is not None:
             account = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
             self._headers["Authorization"] = f"Basic {base64.b64encode(account.encode()).decode('ascii')}"
-        self._kept: list[_Line] = []
+        self._idle: list[_HttpConnection] = []
 
     @asynccontextmanager
     async def ask(
@@ -84,13 +84,13 @@ class Transport:
             yield Answer(line, response)
         finally:
             if line.is_reusable():
-                self._kept.append(line)
+                self._idle.append(line)
             else:
                 line.close()
 
-    async def _send(self, request: h11.Request, body: bytes) -> tuple[_Line, h11.Response]:
-        while self._kept:
-            line = self._kept.pop()
+    async def _send(self, request: h11.Request, body: bytes) -> tuple[_HttpConnection, h11.Response]:
+        while self._idle:
+            line = self._idle.pop()
             if line.is_closed():
                 line.close()
                 continue
@@ -102,7 +102,7 @@ class Transport:
         line = await self._connect()
         return line, await line.ask(request, body)
 
-    async def _connect(self) -> _Line:
+    async def _connect(self) -> _HttpConnection:
         async with asyncio.timeout(self._connect_seconds):
             reader, writer = await asyncio.open_connection(
                 self._host,
@@ -111,16 +111,16 @@ class Transport:
                 limit=READ_BYTES,
                 happy_eyeballs_delay=RACE_SECONDS,
             )
-        return _Line(reader, writer)
+        return _HttpConnection(reader, writer)
 
     async def close(self) -> None:
         """Close the idle connections."""
-        while self._kept:
-            self._kept.pop().close()
+        while self._idle:
+            self._idle.pop().close()
         await asyncio.sleep(0)  # the loop closes the sockets in its next iteration
 
 
-class _Line:
+class _HttpConnection:
     """One keep-alive HTTP connection, which carries one request at a time."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -79,6 +79,7 @@ def _read(source: Source, name: str) -> _File:
     try:
         return _File(name=name, what=what, data=source.read(name))
     except BatchRejected as error:
+        error.what = what  # receipts list skipped files by this name
         return _File(name=name, what=what, data=b"", refusal=error)
 
 

@@ -50,6 +50,7 @@ JSON_BYTES_MAX: Final = 2**23
 """Size limit of the JSON files that are parsed. The largest valid list of 64 stages takes 5 MiB."""
 HASH_BYTES: Final = 32
 MAX_INDEX: Final = 2**32 - 1
+_PRODUCE_AGAIN: Final = "copy or produce the batch again"
 _NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
 
 
@@ -150,7 +151,7 @@ def read_objects(
             data = source.read(name)
             if sha256(data) != digest:
                 raise BatchRejected(
-                    source.describe(name), expected=f"SHA-256 {digest.hex()}", got="another file"
+                    f"{source.describe(name)} has changed since the batch was read", advice="submit it again"
                 )
             sent.add(digest)
             yield digest, data
@@ -158,11 +159,11 @@ def read_objects(
 
 def _batch_root(source: Source) -> Source:
     """Return the folder that holds batch.json: the root, or the one folder at the root of an archive."""
-    top = _top(source)
+    top = _top_folder(source)
     return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
 
 
-def _top(source: Source) -> str:
+def _top_folder(source: Source) -> str:
     """Return the single top-level folder that contains all files, with a trailing slash, or "" if there is none."""
     tops = {"".join(name.partition("/")[:2]) for name in source.names}
     top = tops.pop() if len(tops) == 1 else ""
@@ -255,23 +256,21 @@ def _check_none_produced(source: Source) -> None:
     for name in source.names:
         if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:
             raise BatchRejected(
-                source.describe(name).removesuffix(f"/{BATCH_FILE}"),
-                expected="a produced batch by itself",
-                got="one among other files",
+                f"{source.describe(name).removesuffix(f'/{BATCH_FILE}')} is a produced batch among other files",
                 advice="name that folder with --batch, or its images/ to register them as plain files",
             )
 
 
 def _sidecars(source: Source) -> frozenset[str]:
     """Return the names of facechain's own metadata files. A manifest.json counts only next to a stage.json."""
-    top = _top(source)
+    top = _top_folder(source)
     own = [top + name for name in SIDECARS] if top + STAGE_FILE in source.names else []
     return frozenset([*own, *(name for name in source.names if name.rpartition("/")[2] == NUMBERING_FILE)])
 
 
 def _stages_beside(source: Source) -> tuple[StageDraft, ...]:
     """Load the stage records from the stage.json next to the images; empty if there is no such file."""
-    name = _top(source) + STAGE_FILE
+    name = _top_folder(source) + STAGE_FILE
     if name not in source.names:
         return ()
     content = _json(source, name, STAGES_FORMAT)
@@ -294,7 +293,7 @@ def _indices(names: Sequence[str]) -> list[int]:
 
 def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFolder:
     content = _json(source, BATCH_FILE, FORMAT)
-    facts = _Facts(content, source.describe(BATCH_FILE))
+    facts = _BatchFields(content, source.describe(BATCH_FILE))
     records = _records(source, facts)
     names = tuple(f"{IMAGES}{record.generator_index:08d}.png" for record in records)
     present = set(source.names)
@@ -302,7 +301,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
     if missing is not None:
         raise BatchRejected(
             f"{source.describe(missing)} is missing, although the batch has a record for it",
-            advice="copy or produce the batch again",
+            advice=_PRODUCE_AGAIN,
         )
     images = examine_all(path, source, names, on_progress)
     _compare(source, facts, records, images)
@@ -327,7 +326,7 @@ def _read_produced(path: Path, source: Source, on_progress: Progress) -> BatchFo
     )
 
 
-def _records(source: Source, facts: _Facts) -> Records:
+def _records(source: Source, facts: _BatchFields) -> Records:
     count = facts.number("count")
     packed = (
         source.read(RECORDS_FILE, max_bytes=RECORD_BYTES * IMAGES_MAX)
@@ -336,14 +335,12 @@ def _records(source: Source, facts: _Facts) -> Records:
     )
     if len(packed) != count * RECORD_BYTES or not count:
         raise BatchRejected(
-            source.describe(RECORDS_FILE),
-            expected=f"{count} records, {count * RECORD_BYTES} bytes, at least one record",
-            got=f"{len(packed)} bytes",
+            f"{source.describe(RECORDS_FILE)} has {len(packed)} bytes, but must have {RECORD_BYTES} for each of the batch's {count} images, and at least one image"
         )
     return Records(packed)
 
 
-def _compare(source: Source, facts: _Facts, records: Records, images: Sequence[ImageFacts]) -> None:
+def _compare(source: Source, facts: _BatchFields, records: Records, images: Sequence[ImageFacts]) -> None:
     """Check a produced batch's stored hashes, size and manifest against its actual images."""
     for record, image in zip(records, images, strict=True):
         for what, expected, got in (
@@ -352,47 +349,39 @@ def _compare(source: Source, facts: _Facts, records: Records, images: Sequence[I
         ):
             if expected != got:
                 raise BatchRejected(
-                    source.describe(image.name),
-                    expected=f"{what} {expected.hex()} as in {RECORDS_FILE}",
-                    got=got.hex(),
+                    f"{source.describe(image.name)} has the {what} {got.hex()}, but {RECORDS_FILE} lists {expected.hex()}",
+                    advice=_PRODUCE_AGAIN,
                 )
     size = (facts.number("width"), facts.number("height"))
     if size != (images[0].width, images[0].height):
         raise BatchRejected(
-            facts.what,
-            expected=f"the images' size {images[0].width} x {images[0].height}",
-            got=f"{size[0]} x {size[1]}",
+            f"{facts.what} states the size {size[0]} x {size[1]}, but the images are {images[0].width} x {images[0].height}"
         )
     manifest = manifest_bytes(images)
     if MANIFEST_FILE not in source.names:
-        raise BatchRejected(facts.what, expected=MANIFEST_FILE, got="none")
+        raise BatchRejected(f"{source.describe(MANIFEST_FILE)} is missing", advice=_PRODUCE_AGAIN)
     stored = source.read(MANIFEST_FILE, max_bytes=MANIFEST_BYTES_MAX)
     if stored != manifest or sha256(manifest) != facts.hash("manifest_sha256"):
         raise BatchRejected(
-            source.describe(MANIFEST_FILE),
-            expected=f"the manifest of these images, SHA-256 {sha256(manifest).hex()}",
-            got=sha256(stored).hex(),
+            f"{source.describe(MANIFEST_FILE)} does not match the images or {BATCH_FILE}",
+            advice=_PRODUCE_AGAIN,
         )
-    _compare_looks(source, b"".join(image.look for image in images), public=facts.flag("public"))
+    _check_perceptual_hashes(source, b"".join(image.look for image in images), public=facts.flag("public"))
 
 
-def _compare_looks(source: Source, looks: bytes, *, public: bool) -> None:
+def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> None:
     """Check perceptual.bin against the images. A public batch without that file is incomplete, and is rejected."""
     is_there = PERCEPTUAL_FILE in source.names
     column = source.read(PERCEPTUAL_FILE, max_bytes=HASH_BYTES * IMAGES_MAX) if is_there else b""
     if is_there and column != looks:
         raise BatchRejected(
-            source.describe(PERCEPTUAL_FILE),
-            expected="the perceptual hashes of these images",
-            got="others",
+            f"{source.describe(PERCEPTUAL_FILE)} does not match the images",
             advice="it was written by another version of facechain: produce the batch again",
         )
     if public and not is_there:
         raise BatchRejected(
-            source.describe(PERCEPTUAL_FILE),
-            expected=f"the perceptual hashes of a public batch, {len(looks)} bytes",
-            got="nothing",
-            advice="the folder is incomplete: copy it again, or submit its images/ as plain files",
+            f"{source.describe(PERCEPTUAL_FILE)} is missing, and a public batch needs it",
+            advice="copy the folder again, or submit its images/ as plain files",
         )
 
 
@@ -410,14 +399,14 @@ def _json(source: Source, name: str, expected_format: str) -> dict[str, Any]:
     try:
         content = json.loads(source.read(name, max_bytes=JSON_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise BatchRejected(what, expected="JSON", got=str(error)) from error
+        raise BatchRejected(f"{what} is not valid JSON: {error}") from error
     found = content.get("format") if isinstance(content, dict) else None
     if not isinstance(content, dict) or found != expected_format:
-        raise BatchRejected(what, expected=f"format {expected_format}", got=str(found)[:80])
+        raise BatchRejected(f"{what} has the format {str(found)[:80]}, but must have {expected_format}")
     return content
 
 
-class _Facts:
+class _BatchFields:
     """Typed access to the fields of batch.json. An invalid field raises BatchRejected."""
 
     def __init__(self, content: dict[str, Any], what: str) -> None:
@@ -426,7 +415,7 @@ class _Facts:
 
     def _refuse(self, name: str, expected: str) -> BatchRejected:
         got = repr(self.content.get(name))[:80]
-        return BatchRejected(f"{self.what}: {name}", expected=expected, got=got)
+        return BatchRejected(f"{self.what}: {name} must be {expected}, not {got}")
 
     def number(self, name: str) -> int:
         value = self.content.get(name)

@@ -76,9 +76,11 @@ def examine_each(
     there are thousands, worker processes share the work.
     """
     if not names:
-        raise BatchRejected(str(path), expected="at least one image", got="none")
+        raise BatchRejected(f"{path} contains no images")
     if len(names) > IMAGES_MAX:
-        raise BatchRejected(str(path), expected=f"at most {IMAGES_MAX} images", got=str(len(names)))
+        raise BatchRejected(
+            f"{path} has {len(names)} images, and the limit is {IMAGES_MAX}", advice="split it"
+        )
     size = max(1, min(GROUP_IMAGES, len(names) // (GROUPS_EACH * DECODERS)))
     groups = (names[start : start + size] for start in range(0, len(names), size))
     done, ahead = 0, 1
@@ -114,8 +116,8 @@ class _SmallImages:
     def __init__(self, source: Source) -> None:
         self._source = source
         self._processes: list[ProcessBeside] = []
-        self._places: SimpleQueue[ProcessBeside | None] = SimpleQueue()
-        self._places.put(None)
+        self._free_slots: SimpleQueue[ProcessBeside | None] = SimpleQueue()
+        self._free_slots.put(None)
 
     @property
     def ahead(self) -> int:
@@ -132,16 +134,16 @@ class _SmallImages:
         with suppress(OSError):
             for _ in range(PROCESSES):
                 self._processes.append(ProcessBeside())
-                self._places.put(self._processes[-1])
+                self._free_slots.put(self._processes[-1])
 
     def examine(self, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
         """Examine a group of images in the next free slot, and return their facts or errors in order."""
-        place = self._places.get()
+        place = self._free_slots.get()
         try:
             return examine_names(self._source, names) if place is None else place.examine(self._source, names)
         finally:
             if place is None or place.is_alive:
-                self._places.put(place)
+                self._free_slots.put(place)
 
     def close(self) -> None:
         """End the worker processes."""
@@ -157,8 +159,6 @@ def _are_small(examined: Sequence[ImageFacts | BatchRejected]) -> bool:
 def _check_size(source: Source, first: ImageFacts, image: ImageFacts) -> None:
     if (image.width, image.height) != (first.width, first.height):
         raise BatchRejected(
-            source.describe(image.name),
-            expected=f"{first.width} x {first.height} pixels as {first.name}",
-            got=f"{image.width} x {image.height}",
+            f"{source.describe(image.name)} is {image.width} x {image.height} pixels, but {first.name} is {first.width} x {first.height}",
             advice="submit images of each size as a batch of its own",
         )

@@ -54,7 +54,7 @@ class Numbers:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Entry:
+class _SidecarEntry:
     """The nearest watermark sidecar file of an image, and the image's path relative to it."""
 
     numbering: Numbering
@@ -75,7 +75,7 @@ def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Nu
     sidecars, entries = _sidecars(path, source, [image.name for image in images])
     offered = {seed for image in images if image.watermark for seed in image.watermark.seeds}
     known = sorted(offered | {sidecar.seed for sidecar in sidecars})
-    seeds = {_start(seed): seed for seed in known}
+    seeds = {_code_prefix(seed): seed for seed in known}
     by_name: dict[str, tuple[bytes, int]] = {}
     problems: defaultdict[str, list[str]] = defaultdict(list)
     for image in images:
@@ -112,17 +112,19 @@ def numbered(path: Path, source: Source, names: Sequence[str]) -> tuple[bytes, l
     """
     sidecars, entries = _sidecars(path, source, names)
     if len(sidecars) > 1:
-        raise BatchRejected(str(path), expected=f"one {NUMBERING_FILE}", got=str(len(sidecars)))
+        raise BatchRejected(f"{path} has {len(sidecars)} files {NUMBERING_FILE}, but may have only one")
     numbers = {name: split_code(entry.code)[1] for name, entry in entries.items() if entry.code is not None}
     return (sidecars[0].seed, indices_of(names, numbers)) if numbers else None
 
 
-def _start(seed: bytes) -> bytes:
+def _code_prefix(seed: bytes) -> bytes:
     """Return the prefix that all watermark codes of a seed share."""
     return split_code(watermark_code(seed, 0))[0]
 
 
-def _code_of(source: Source, image: ImageFacts, entry: _Entry | None) -> tuple[bytes | None, str | None]:
+def _code_of(
+    source: Source, image: ImageFacts, entry: _SidecarEntry | None
+) -> tuple[bytes | None, str | None]:
     """Return an image's watermark code, and the template of a warning for the user. Either may be None."""
     if (found := image.watermark) is not None:
         return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
@@ -140,7 +142,9 @@ def _code_of(source: Source, image: ImageFacts, entry: _Entry | None) -> tuple[b
     return code, NOT_CONFIRMED if code is None and by_name is not None else None
 
 
-def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Numbering], dict[str, _Entry]]:
+def _sidecars(
+    path: Path, source: Source, names: Sequence[str]
+) -> tuple[list[Numbering], dict[str, _SidecarEntry]]:
     """Load the batch's watermark sidecar files, and map each image that one of them covers to its nearest one."""
     inside = {
         name.removesuffix(NUMBERING_FILE): _decode(
@@ -150,8 +154,8 @@ def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Nu
         if name.rpartition("/")[2] == NUMBERING_FILE
     }
     sidecars = list(inside.values())
-    entries: dict[str, _Entry] = {}
-    for file, below in ({} if "" in inside else _around(path, source, names)).items():
+    entries: dict[str, _SidecarEntry] = {}
+    for file, below in ({} if "" in inside else _sidecars_above(path, source, names)).items():
         sidecars.append(_read(file))
         entries |= _entries(sidecars[-1], below)
     for top in sorted(inside):  # deeper sidecars come later and override the others
@@ -159,17 +163,17 @@ def _sidecars(path: Path, source: Source, names: Sequence[str]) -> tuple[list[Nu
     return sidecars, entries
 
 
-def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Entry]:
+def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _SidecarEntry]:
     """Map images to a sidecar if it lists files of their folder. `below` gives their paths relative to the sidecar."""
     folders = {name.rpartition("/")[0] for name in numbering.numbers}
     return {
-        name: _Entry(numbering=numbering, name=own)
+        name: _SidecarEntry(numbering=numbering, name=own)
         for name, own in below.items()
         if own.rpartition("/")[0] in folders
     }
 
 
-def _around(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
+def _sidecars_above(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
     """Find sidecar files in the parent folders of a batch. Map each to its images' names and relative paths."""
     if not isinstance(source, ListedImages):
         file = _numbering_above(path.absolute()) if path.is_dir() else None

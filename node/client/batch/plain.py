@@ -64,7 +64,7 @@ def read_images_of(
         else:
             images.append(found)
     if damaged and not (skip_damaged and images):
-        raise _all_of(damaged, len(chosen))
+        raise _combined_error(damaged, len(chosen))
     single = _without_packed_copies(source, images)
     copies = {image.name for image in images} - {image.name for image in single}
     sizes = list(dict.fromkeys(map(_size, single)))
@@ -87,11 +87,11 @@ def _without_packed_copies(source: Source, images: list[ImageFacts]) -> list[Ima
     return [image for image in images if not source.is_packed(image.name) or image.file_hash not in beside]
 
 
-def _all_of(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
+def _combined_error(damaged: Sequence[BatchRejected], count: int) -> BatchRejected:
     """Combine the errors of all damaged images into one. `count` is the total number of images."""
     if len(damaged) == 1:
         (only,) = damaged
-        advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None
-        return BatchRejected(only.what, expected=str(only.expected), got=str(only.got), advice=advice)
-    reasons = "; ".join(f"{item.what}: expected {item.expected}, got {item.got}" for item in damaged)
+        only.advice = "; ".join(filter(None, (only.advice, SKIPPED if count > 1 else None))) or None
+        return only
+    reasons = "; ".join(map(str, damaged))
     return BatchRejected(f"{len(damaged)} of {count} images cannot be registered: {reasons}", advice=SKIPPED)

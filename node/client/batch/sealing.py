@@ -38,9 +38,7 @@ def sealed_records(folder: BatchFolder, author: LedgerKey, max_bytes: int = SEAL
         if sealed_size(len(data)) > max_bytes:
             file = folder.names[folder.records.file_hashes().index(digest)]
             raise BatchRejected(
-                f"{folder.path}: {file}",
-                expected=f"at most {max_bytes:,} bytes once it is encrypted",
-                got=f"{sealed_size(len(data)):,}",
+                f"{folder.path}: {file} has {sealed_size(len(data)):,} bytes once it is encrypted, and the limit is {max_bytes:,}",
                 advice="store it as a smaller file, or have the node's setting max_image_mib raised",
             )
         names[digest] = sha256(seal(data, key))

@@ -106,18 +106,18 @@ def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple
 def read_stage_list(value: object, what: str) -> tuple[StageDraft, ...]:
     """Parse and validate a JSON list of stage records. `what` names the file in a BatchRejected error."""
     if not isinstance(value, list) or len(value) > STAGES_MAX:
-        raise BatchRejected(
-            f"{what}: stages", expected=f"a list of at most {STAGES_MAX}", got=repr(value)[:80]
-        )
+        raise BatchRejected(f"{what}: stages must be a list of at most {STAGES_MAX}, not {repr(value)[:80]}")
     found: dict[str, StageDraft] = {}
     for number, item in enumerate(value):
         where = f"{what}: stage {number}"
         draft = _read(item, where)
         if not draft.label or draft.label in found or is_statement_id(draft.label):
-            raise BatchRejected(where, expected="a label of its own, not 64 hex digits", got=draft.label)
+            raise BatchRejected(
+                f"{where} needs a label of its own that is not 64 hex digits, not {draft.label[:80]!r}"
+            )
         unknown = [name for name in draft.inputs if name not in found and not is_statement_id(name)]
         if unknown:
-            raise BatchRejected(where, expected="inputs that come before it", got=unknown[0])
+            raise BatchRejected(f"{where} has the input {unknown[0][:80]!r}, which is not an earlier stage")
         found[draft.label] = draft
     return tuple(found.values())
 
@@ -140,7 +140,7 @@ def _read(item: Any, where: str) -> StageDraft:
         ) from error
     except (KeyError, TypeError, ValueError) as error:
         raise BatchRejected(
-            where, expected="a stage record (docs/batch-folder.md)", got=f"{error!r}"[:120]
+            f"{where} is not a valid stage record: {repr(error)[:120]}", advice="see docs/batch-folder.md"
         ) from error
     return draft
 

@@ -79,7 +79,7 @@ async def check_compliance(
 ) -> Compliance:
     """Return the report of a batch; see `AsyncNodeClient.compliance`."""
     if sample < 1:
-        raise UsageError("sample", expected="at least one image", got=sample)
+        raise UsageError(f"the sample must have at least one image, not {sample}")
     if originals is not None and images is None:
         raise UsageError("originals are matched by name with the marked images", advice="give --images, too")
     payload, header = await _open_batch(client, batch)

@@ -54,7 +54,7 @@ _log: Final = logging.getLogger("facechain.marking")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Parts:
+class _Resources:
     """The resources of an open `AsyncMarkingClient`."""
 
     marker: Marker
@@ -140,7 +140,7 @@ class AsyncMarkingClient:
         self._limits = Limits(images=backlog_max, file_bytes=backlog_bytes_max)
         self._confirmations = confirmations
         self._stack = AsyncExitStack()
-        self._parts: _Parts | None = None
+        self._parts: _Resources | None = None
         self._marking: set[asyncio.Task[MarkedImage]] = set()
 
     async def __aenter__(self) -> Self:
@@ -165,7 +165,7 @@ class AsyncMarkingClient:
             folder = queue_folder(self._data_dir.root, self._key.public)
             queue = await in_thread(lambda: stack.enter_context(closing(ImageQueue.open(folder))))
             courier = Courier(queue, api, author, confirmations=self._confirmations)
-            self._parts = _Parts(marker=marker, queue=queue, api=api, author=author, courier=courier)
+            self._parts = _Resources(marker=marker, queue=queue, api=api, author=author, courier=courier)
             stack.push_async_callback(self._finish, self._parts, asyncio.create_task(courier.run()))
             self._stack = stack.pop_all()
         return self
@@ -174,7 +174,7 @@ class AsyncMarkingClient:
         self._parts = None
         await self._stack.aclose()
 
-    async def _finish(self, parts: _Parts, delivering: asyncio.Task[None]) -> None:
+    async def _finish(self, parts: _Resources, delivering: asyncio.Task[None]) -> None:
         """Wait for running `mark` calls, then try for a few seconds to deliver the queued images."""
         delivering.cancel()
         await asyncio.wait([delivering, *self._marking])
@@ -190,7 +190,7 @@ class AsyncMarkingClient:
             )
 
     @property
-    def _open(self) -> _Parts:
+    def _open(self) -> _Resources:
         if self._parts is None:
             raise RuntimeError("the client is not open; use it in an `async with` block")
         return self._parts
@@ -304,7 +304,7 @@ class AsyncMarkingClient:
             found = await self._receipt(digest)
             return found if found.confirmations >= wait else None
 
-        return await self._until(
+        return await self._poll(
             confirmed, f"Image {digest.hex()} has not reached {wait} confirmations", timeout_seconds
         )
 
@@ -359,9 +359,9 @@ class AsyncMarkingClient:
 
         if newest:
             goal = f"{wait} confirmations" if wait else "the node"
-            await self._until(delivered, f"The marked images have not reached {goal}", timeout_seconds)
+            await self._poll(delivered, f"The marked images have not reached {goal}", timeout_seconds)
 
-    async def _until(
+    async def _poll(
         self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
     ) -> _Found:
         """Poll `ask` until it returns a value, ignoring connection errors. Raise CheckFailedError after `seconds`."""

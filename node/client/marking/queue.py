@@ -179,7 +179,7 @@ class ImageQueue:
         """Reserve and return a seed and an unused watermark number. Raise BacklogFullError if the queue is full."""
         name = kind.encode()
         with self._transaction() as db:
-            self._check_room(db, limits)
+            self._check_limits(db, limits)
             run = db.execute("SELECT seed, free FROM runs WHERE kind = ?", (name,)).fetchone()
             seed, number = run if run and run[1] % RUN_NUMBERS else _start_run(db)
             db.execute("REPLACE INTO runs VALUES (?, ?, ?)", (name, seed, number + 1))
@@ -190,7 +190,7 @@ class ImageQueue:
         record = entry.record
         row = (entry.kind.encode(), entry.seed, record.generator_index, *entry.size)
         with self._transaction() as db:
-            self._check_room(db, limits)
+            self._check_limits(db, limits)
             image = db.execute(
                 "INSERT INTO images VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, NULL, NULL, NULL)",
                 (*row, record.pixel_hash, record.file_hash, entry.look, now_ms),
@@ -199,7 +199,7 @@ class ImageQueue:
                 db.execute("INSERT INTO files VALUES (?, ?)", (image, entry.file))
             _count(db, images=1, file_bytes=len(entry.file or b""))
 
-    def _check_room(self, db: sqlite3.Connection, limits: Limits) -> None:
+    def _check_limits(self, db: sqlite3.Connection, limits: Limits) -> None:
         images, file_bytes = db.execute("SELECT images, file_bytes FROM counter").fetchone()
         if images >= limits.images:
             reached = f"{images} images wait for their registration, and the limit is {limits.images}"
@@ -335,7 +335,8 @@ def _prepare(connection: sqlite3.Connection, database: Path) -> None:
         sync_folder(database.parent)
     elif version != VERSION:
         raise CheckFailedError(
-            str(database), expected=f"format {VERSION}", got=version, advice="upgrade facechain"
+            f"{database} has format {version}, but this release reads only {VERSION}",
+            advice="upgrade facechain",
         )
     # A copy of the database, such as a restored backup, gets a new seed. Otherwise it would repeat the
     # numbers that the original has issued since.

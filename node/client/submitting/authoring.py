@@ -34,9 +34,7 @@ class Author:
         status = await client.status()
         if self.network_id is not None and status.network_id != self.network_id:
             raise RefusedError(
-                f"node at {client.api}",
-                expected=f"the network of this data directory, {self.network_id.hex()}",
-                got=f"{status.network_id.hex()} ({status.name})",
+                f"the node at {client.api} is on network {status.name} ({status.network_id.hex()}), not on the network of this data directory, {self.network_id.hex()}",
                 advice="check the address and the data directory",
             )
         return status

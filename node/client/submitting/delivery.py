@@ -96,23 +96,23 @@ class Delivery:
         if self._folder is not None and self.draft.publication is not Publication.PUBLISHED:
             self._warnings += await find_public(self._client, self._folder, self.draft.publication)
         try:
-            await self._say_all()
-            await self._send_while(self._wait(wait))
+            await self._submit_all()
+            await self._upload_while(self._wait(wait))
         finally:
-            await in_thread(self._group.keep_receipt, self._note().to_json())
+            await in_thread(self._group.keep_receipt, self._update_receipt().to_json())
         if self.draft.sealed and self._objects.get("failed"):
             raise RefusedError(
                 f"{self._objects['failed']} of the encrypted files were not uploaded, so viewers cannot open "
                 f"them: {self._objects['skipped']}"
             )
-        return self._note()
+        return self._update_receipt()
 
     def _prepare(self, genesis: Genesis) -> None:
         """Load the batch from the outbox, and split it into parts within the network's limits."""
-        self.draft = self._join(genesis)
+        self.draft = self._bind_to_network(genesis)
         self.genesis = genesis
         before = self._group.receipt()
-        self._said_before = bool(before and before["complete"])
+        self._was_complete = bool(before and before["complete"])
         records = self._group.records()
         self.parts = split(self.draft, records, self._group.looks(), genesis.params)
         self._stage_items = tuple(
@@ -128,10 +128,10 @@ class Delivery:
             for part in self.parts
         )
         self._objects: dict[str, Any] = dict(before["objects"]) if before else {"sent": 0}
-        self._has_offered = False
-        self._note()
+        self._has_sent = False
+        self._update_receipt()
 
-    def _join(self, genesis: Genesis) -> Draft:
+    def _bind_to_network(self, genesis: Genesis) -> Draft:
         """Bind the draft to the node's network and return it. Raise RefusedError if it is bound to another network."""
         draft = self._group.draft()
         if draft.network is None:
@@ -139,14 +139,12 @@ class Delivery:
             return self._group.draft()
         if draft.network != genesis.network_id:
             raise RefusedError(
-                f"node at {self._client.api}",
-                expected=f"the network of this batch, {draft.network.hex()}",
-                got=f"{genesis.network_id.hex()} ({genesis.name})",
+                f"the node at {self._client.api} is on network {genesis.name} ({genesis.network_id.hex()}), not on the network of this batch, {draft.network.hex()}",
                 advice="check the address and the data directory",
             )
         return draft
 
-    def _note(self) -> SubmissionReceipt:
+    def _update_receipt(self) -> SubmissionReceipt:
         from ....consensus.statement import group_id
 
         self.receipt = SubmissionReceipt(
@@ -162,18 +160,18 @@ class Delivery:
         )
         return self.receipt
 
-    async def _say_all(self) -> None:
+    async def _submit_all(self) -> None:
         """Send every stage and then every part, skipping those that the node already has."""
         ids: dict[str, bytes] = {}
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
-            await self._say_stage(stage, item, ids)
+            await self._submit_stage(stage, item, ids)
             self._on_progress("submit", number + 1, steps)
         for part, item in zip(self.parts, self._part_items, strict=True):
-            await self._say_part(part, item, ids)
+            await self._submit_part(part, item, ids)
             self._on_progress("submit", len(self._stage_items) + part.index + 1, steps)
 
-    async def _say_stage(self, stage: StageDraft, item: Item, ids: dict[str, bytes]) -> None:
+    async def _submit_stage(self, stage: StageDraft, item: Item, ids: dict[str, bytes]) -> None:
         network, author = self.genesis.network_id, self.draft.author
         payload = stage.payload(ids)
         encoded = payload.encode()
@@ -183,7 +181,7 @@ class Delivery:
         async def others() -> Sequence[bytes]:
             return () if known is None else (known,)
 
-        await self._say(
+        await self._ensure_submitted(
             item,
             payload,
             None,
@@ -195,7 +193,7 @@ class Delivery:
             if known != item.id:
                 await in_thread(self._outbox.keep_stage, network, author, encoded, item.id)
 
-    async def _say_part(self, part: Part, item: Item, ids: dict[str, bytes]) -> None:
+    async def _submit_part(self, part: Part, item: Item, ids: dict[str, bytes]) -> None:
         header = part_header(self.draft, self.parts, part, ids)
         kept = self._group.statement(item.slot)
         if kept is not None and kept.header.batch != header:
@@ -205,7 +203,7 @@ class Delivery:
             found = await self._client.batches_by_root(self.draft.author, part.records_root)
             return [other for other in found if await self._can_reuse(other, header)]
 
-        await self._say(item, part.payload, header, kept=kept, others=others)
+        await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
         """Return whether an earlier batch with the same records can stand in for this part.
@@ -229,7 +227,7 @@ class Delivery:
         )
         return has_seed and earlier.openness >= chosen.openness
 
-    async def _say(
+    async def _ensure_submitted(
         self,
         item: Item,
         payload: AnyPayload,
@@ -240,7 +238,7 @@ class Delivery:
     ) -> None:
         """Ensure that the node has a statement for `item`: the stored `kept`, one of `others`, or a newly signed one."""
         if kept is not None and await self._is_held(item, kept.id):
-            item.reused = self._said_before
+            item.reused = self._was_complete
             return None
         statement = kept
         for _ in range(SIGNINGS_MAX):
@@ -253,7 +251,7 @@ class Delivery:
             if statement is None:
                 statement = await self._sign(item.slot, payload, header)
             try:
-                return _update(item, await self._offer(statement))
+                return _update(item, await self._send(statement))
             except NodeRefused as error:
                 item.level = Receipt.REFUSED
                 if error.code not in TAKEN:
@@ -310,9 +308,9 @@ class Delivery:
             self._key = self._open_key()
         return self._key
 
-    async def _offer(self, statement: Statement) -> StatementStatus:
+    async def _send(self, statement: Statement) -> StatementStatus:
         """Submit a statement, retrying after the node's `Retry-After` until the deadline."""
-        self._has_offered = True
+        self._has_sent = True
         while True:
             try:
                 return await self._client.submit(statement)
@@ -325,7 +323,7 @@ class Delivery:
     def _seconds_left(self) -> float:
         return self._deadline - asyncio.get_running_loop().time()
 
-    async def _send_while(self, waiting: Coroutine[Any, Any, None]) -> None:
+    async def _upload_while(self, waiting: Coroutine[Any, Any, None]) -> None:
         """Upload the images while awaiting `waiting`. If that raises a ClientError, finish the upload first."""
         sending = asyncio.create_task(self._send_objects())
         try:
@@ -354,9 +352,13 @@ class Delivery:
         # need them. And a node that lacked a statement may lack the images too: it is another node, or has
         # deleted them as stray.
         is_done = self._objects.get("sent") and not self._objects.get("skipped")
-        if is_done and not draft.sealed and not self._has_offered:
+        if is_done and not draft.sealed and not self._has_sent:
             return
-        self._objects = {"sent": 0, "failed": self._note().images, "skipped": "the upload was interrupted"}
+        self._objects = {
+            "sent": 0,
+            "failed": self._update_receipt().images,
+            "skipped": "the upload was interrupted",
+        }
         self._objects = await send_objects(
             self._client,
             draft,
@@ -378,14 +380,12 @@ class Delivery:
             self._on_progress("wait", done, wait)
             if self._seconds_left() < POLL_SECONDS:
                 raise CheckFailedError(
-                    "batch",
-                    expected=f"{wait} confirmations within {self._timeout_seconds:g} s",
-                    got=f"{done}, {self._note().level}",
+                    f"the batch has {done} of {wait} confirmations after {self._timeout_seconds:g} s",
                     advice="the node still has the batch; run the same command again to keep waiting",
                 )
             await pause(POLL_SECONDS)
             if not await self._is_all_held():
-                await self._say_all()
+                await self._submit_all()
         if wait:
             self._on_progress("wait", wait, wait)
 

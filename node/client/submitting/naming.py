@@ -29,11 +29,11 @@ async def named_note(client: NodeApi, name: str, note: str, *, role: str, subjec
     try:
         found = with_name(name, note)
     except DecodeError as error:
-        raise UsageError("option --name", expected=error.expected, got=error.got) from error
+        raise UsageError(f"--name must be {error.expected}, not {error.got}") from error
     roles, proposals = await client.roles(None), await client.proposals()
     if any((entry.role, entry.key, entry.held) == (role, subject, True) for entry in roles.entries):
         raise UsageError(f"--name applies only to a new role, and this key already has the role {role}")
-    if (other := _taken(name, subject, roles, proposals)) is not None:
+    if (other := _confusable_name(name, subject, roles, proposals)) is not None:
         raise UsageError(f"the name {name!r} could be confused with {other!r}", advice="choose another name")
     return found
 
@@ -44,14 +44,14 @@ async def check_proposed_name(client: NodeApi, proposal: bytes) -> None:
     asked = next((item for item in proposals.entries if item.id == proposal), None)
     if asked is None or asked.name is None:
         return
-    if (other := _taken(asked.name, asked.subject, roles, None)) is not None:
+    if (other := _confusable_name(asked.name, asked.subject, roles, None)) is not None:
         raise CheckFailedError(
             f"the proposed name {asked.name!r} could be confused with {other!r}",
             advice="approve a proposal with another name",
         )
 
 
-def _taken(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
+def _confusable_name(name: str, subject: bytes, roles: Roles, proposals: Proposals | None) -> str | None:
     """Return another key's name that could be confused with `name`, also among any `proposals`; or None."""
     from ....consensus.audit.names import alike
 

@@ -162,10 +162,7 @@ def _check_plain(name: str, value: object, kinds: tuple[type, ...]) -> None:
 
 def _damaged(what: str, got: str) -> CheckFailedError:
     return CheckFailedError(
-        what,
-        expected="what submit wrote",
-        got=got[:120],
-        advice="move the folder away and submit the batch again",
+        f"{what} is damaged: {got[:120]}", advice="move the folder away and submit the batch again"
     )
 
 
@@ -265,7 +262,7 @@ class Group:
         what = str(self.path / "batch.json")
         content = _decode(self.path / "batch.json")
         if content is None or content.get("format") != FORMAT:
-            raise _damaged(what, "another content")
+            raise _damaged(what, f"it is missing or does not have the format {FORMAT}")
         return Draft.from_json(content, what)
 
     def records(self) -> Records:
@@ -361,5 +358,5 @@ def _decode(path: Path) -> dict[str, Any] | None:
     except (ValueError, RecursionError) as error:
         raise _damaged(str(path), str(error)) from error
     if not isinstance(content, dict):
-        raise _damaged(str(path), type(content).__name__)
+        raise _damaged(str(path), "it is not a JSON object")
     return content

@@ -63,9 +63,7 @@ class Vote:
             )
         except (ValueError, RecursionError, AnswerError) as error:
             raise CheckFailedError(
-                what,
-                expected="votes, one a line",
-                got="another line",
+                f"{what} is damaged: one of its lines is not a vote",
                 advice="restore the file; without it the key may contradict itself",
             ) from error
 
@@ -97,7 +95,7 @@ class Votes:
         """Append a vote and fsync it; only then may it be signed. Raise ValueError if it contradicts an earlier one."""
         before = self._votes.get(vote.height)
         if before is not None and before.hash != vote.hash:
-            raise ValueError(f"block {vote.height}: expected {before.hash.hex()}, got {vote.hash.hex()}")
+            raise ValueError(f"this key already voted for {before.hash.hex()} at height {vote.height}")
         self._file.write(vote.encode())
         self._file.flush()
         os.fsync(self._file.fileno())

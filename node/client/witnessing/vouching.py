@@ -61,13 +61,13 @@ class Voucher:
         """
         with self._file.held() as votes:
             newest = islice(votes.newest_first(), VOTES_COMPARED_MAX)
-            board = await client.checkpoints(at=(height, *(vote.height for vote in newest)))
-            block_hash = _checked(board, height, votes)
+            checkpoint_status = await client.checkpoints(at=(height, *(vote.height for vote in newest)))
+            block_hash = _uncontradicted_hash(checkpoint_status, height, votes)
             vote = votes.at(height)
             if vote is None or anew:
                 vote = await self._draft(client, height, block_hash)
                 votes.keep(vote)
-            return await self._offer(client, votes, vote)
+            return await self._submit(client, votes, vote)
 
     async def _draft(self, client: NodeApi, height: int, block_hash: bytes) -> Vote:
         account = await client.account(self._key.public)
@@ -78,7 +78,7 @@ class Voucher:
             time_ms=time.time_ns() // 1_000_000,
         )
 
-    async def _offer(self, client: NodeApi, votes: Votes, vote: Vote) -> StatementStatus:
+    async def _submit(self, client: NodeApi, votes: Votes, vote: Vote) -> StatementStatus:
         """Submit a vote. If its sequence number is taken, record the vote with the next number and retry."""
         for _ in range(SIGNINGS_MAX):
             try:
@@ -122,30 +122,27 @@ async def create_checkpoint(
     tip = node.height
     wanted = tip - MARGIN_BLOCKS if height is None else height
     if not 0 <= wanted <= tip:
-        expected = f"a tip above {MARGIN_BLOCKS}" if height is None else f"at most the tip's, {tip}"
-        raise UsageError("height", expected=expected, got=str(tip if height is None else height))
+        block = f"block {MARGIN_BLOCKS} blocks below the tip" if height is None else f"block {height}"
+        raise UsageError(f"there is no {block}: the node's tip is at height {tip}")
     status = await Voucher.of(data_dir, author.key, node.network_id).vouch(client, wanted, anew=True)
     if wait:
         status = await client.wait(status.id, confirmations=wait, timeout_seconds=timeout_seconds)
     return wanted, status
 
 
-def _checked(board: Checkpoints, height: int, votes: Votes) -> bytes:
+def _uncontradicted_hash(checkpoint_status: Checkpoints, height: int, votes: Votes) -> bytes:
     """Return the hash of the node's block at `height`. Raise Contradiction if it conflicts with an earlier vote."""
-    found = board.chain.get(height)
+    found = checkpoint_status.chain.get(height)
     if found is None:
-        raise RefusedError(
-            "checkpoint", expected=f"a chain with block {height}", got=f"a tip at {board.height}"
-        )
+        raise RefusedError(f"the node has no block {height}: its tip is at height {checkpoint_status.height}")
     same = votes.at(height)
     contradicts = same is not None and same.hash != found
-    vote = same if contradicts else board.find_contradiction(votes.newest_first())
+    vote = same if contradicts else checkpoint_status.find_contradiction(votes.newest_first())
     if vote is None:
         return found
-    here = board.chain.get(vote.height)
+    here = checkpoint_status.chain.get(vote.height)
+    instead = f"ends at height {checkpoint_status.height}" if here is None else f"has {here.hex()} there"
     raise Contradiction(
-        f"block {vote.height}",
-        expected=f"{vote.hash.hex()}, which this key signed as a checkpoint",
-        got=f"a tip at {board.height}" if here is None else here.hex(),
+        f"this key signed block {vote.height} {vote.hash.hex()} as a checkpoint, but the node's chain {instead}",
         advice="see docs/checkpoints.md",
     )

@@ -59,8 +59,8 @@ class Witness:
         self._data_dir = data_dir
         self._every = every
         self._depth = depth
-        self._tell = tell
-        self._told: Report | None = None
+        self._on_report = tell
+        self._last_report: Report | None = None
 
     async def run(self) -> None:
         """Check for due checkpoints at every new tip, until cancelled."""
@@ -77,38 +77,38 @@ class Witness:
     async def look(self) -> None:
         """Sign and submit the checkpoint votes that are due now, and report the status."""
         status, key = await self._author.greet(self._client), self._author.key.public
-        board = await self._client.checkpoints()
+        checkpoint_status = await self._client.checkpoints()
         if status.syncing:
             return self._report("waiting", "the node is still syncing")
-        if key not in board.administrators:
+        if key not in checkpoint_status.administrators:
             return self._report("waiting", f"{key.hex()} is not an administrator's key")
-        if board.quorum > 1 and not status.content.get("peers"):
+        if checkpoint_status.quorum > 1 and not status.content.get("peers"):
             return self._report("waiting", "the node has no peers, so the others may be on another chain")
         voucher = Voucher.of(self._data_dir, self._author.key, status.network_id)
-        for height in board.due(key, every=self._every, depth=self._depth):
+        for height in checkpoint_status.due(key, every=self._every, depth=self._depth):
             try:
                 await voucher.vouch(self._client, height)
             except Contradiction as error:
                 return self._report("refused", error.diagnostics(), height=height)
-        return self._tell_of(board, key)
+        return self._report_progress(checkpoint_status, key)
 
-    def _tell_of(self, board: Checkpoints, key: bytes) -> None:
+    def _report_progress(self, checkpoint_status: Checkpoints, key: bytes) -> None:
         """Report the key's latest vote, and the next block that is due."""
-        following, tip = board.next_due(every=self._every, depth=self._depth)
+        following, tip = checkpoint_status.next_due(every=self._every, depth=self._depth)
         plan = f"block {following} is next, when the tip is at {tip}"
-        mine = next((block for block in board.blocks.values() if key in block.approvals), None)
+        mine = next((block for block in checkpoint_status.blocks.values() if key in block.approvals), None)
         if mine is None:
             return self._report("waiting", plan)
-        short, votes = mine.hash.hex()[:HASH_DIGITS], len(board.approvals(mine.height))
+        short, votes = mine.hash.hex()[:HASH_DIGITS], len(checkpoint_status.approvals(mine.height))
         return self._report(
             "vouched",
-            f"for block {mine.height} {short}, which has {votes} votes and needs {board.quorum}; {plan}",
+            f"for block {mine.height} {short}, which has {votes} votes and needs {checkpoint_status.quorum}; {plan}",
             height=mine.height,
             hash=mine.hash.hex(),
         )
 
     def _report(self, state: str, text: str, *, height: int | None = None, hash: str | None = None) -> None:  # noqa: A002 - named as the field
         report = Report(state=state, text=text, height=height, hash=hash)
-        if report != self._told:
-            self._told = report
-            self._tell(report)
+        if report != self._last_report:
+            self._last_report = report
+            self._on_report(report)

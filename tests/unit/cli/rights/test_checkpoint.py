@@ -54,7 +54,7 @@ def test_a_key_that_vouched_for_another_chain_is_refused(
     for height in ("1", "2"):
         code, err = failure(capsys, "checkpoint", "create", height, "--key", "alice")
         assert code == 5
-        assert f"block 1: expected {bytes(32).hex()}, which this key signed as a checkpoint" in err
+        assert f"this key signed block 1 {bytes(32).hex()} as a checkpoint" in err
     assert node.waiting() == []
 
 

@@ -94,8 +94,8 @@ def test_sequence_counts_statements_that_wait(node: ApiThread, capsys: Capture) 
         (propose("--note", "x" * 600), "note"),
         (["role", "propose", "--grant", "producer", "00" * 32, "--key", "alice"], "small order"),
         (["role", "approve", "abc", "--key", "alice"], "PROPOSAL_ID"),
-        (["role", "list", "--api", "ftp://nowhere"], "address of the node"),
-        (["role", "list", "--api", "http://host:99999"], "address of the node"),
+        (["role", "list", "--api", "ftp://nowhere"], "the node's address"),
+        (["role", "list", "--api", "http://host:99999"], "the node's address"),
     ],
 )
 def test_usage_errors_come_before_the_node_is_asked(
@@ -163,7 +163,7 @@ def _signed_like(document: GenesisDocument, genesis: Genesis) -> GenesisDocument
 
 def test_waiting_ends_when_time_is_up(node: ApiThread, capsys: Capture) -> None:
     code, err = failure(capsys, *propose("--wait", "1", "--timeout", "0.1"))
-    assert (code, "1 confirmations within 0.1 s" in err) == (2, True)
+    assert (code, "0 of 1 confirmations after 0.1 s" in err) == (2, True)
 
 
 @pytest.mark.parametrize("command", [["role", "list"], ["checkpoint", "show"], propose()])

@@ -60,7 +60,7 @@ async def test_the_same_images_again_are_the_same_registration(keeper: ApiThread
 async def test_a_receipt_is_followed(keeper: ApiThread) -> None:
     async with client_of(keeper) as node:
         receipt = await node.submit([PICTURES[0].data], key=SUBMITTER)
-        with pytest.raises(CheckFailedError, match="expected 2 confirmations"):
+        with pytest.raises(CheckFailedError, match="of 2 confirmations after"):
             await node.wait(receipt, confirmations=2, timeout_seconds=0)
         await asyncio.to_thread(keeper.seal)
         assert (await node.wait(receipt, confirmations=2)).level == "confirmed"

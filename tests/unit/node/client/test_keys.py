@@ -25,7 +25,7 @@ def test_what_cannot_be_opened_is_an_error_of_the_library(tmp_path: Path) -> Non
     (tmp_path / "other.pem").touch(0o600)
     cases: list[tuple[str, str | None, type[ClientError], str]] = [
         ("none", None, NotFoundError, "there is no file"),
-        ("closed", None, UsageError, "expected its passphrase, got none"),
+        ("closed", None, UsageError, "is encrypted; pass its passphrase"),
         ("closed", "wrong", RefusedError, "wrong passphrase"),
         ("node", None, RefusedError, "a ledger key is needed"),
         ("open", None, RefusedError, "chmod 600"),

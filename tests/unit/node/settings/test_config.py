@@ -195,23 +195,23 @@ def test_a_mining_key_may_be_a_file_anywhere(tmp_path: Path) -> None:
         ("minee = true", "unknown setting 'minee'; did you mean 'mine'?"),
         ("peer = []", "did you mean 'peers'?"),
         ("[node]", "unknown setting 'node'"),
-        ('mine = "yes"', "mine: expected true or false, got 'yes'"),
-        ("mine = 1", "mine: expected true or false, got 1"),
-        ("mining_workers = 0", "mining_workers: expected a whole number from 1 to 1024, got 0"),
-        ("mining_workers = true", "expected a whole number from 1 to 1024, got True"),
-        ("mining_workers = 1.5", "got 1.5"),
-        ('mining_backend = "gpu"', "expected one of auto, hashlib, compiled, numba, cuda, got 'gpu'"),
-        ('listen = "7440"', "listen: expected HOST:PORT, got '7440'"),
-        ('peers = "a:1"', "peers: expected a list, each HOST:PORT, got 'a:1'"),
-        ('peers = ["a:1", "b"]', "peers: expected a list, each HOST:PORT, got ['a:1', 'b']"),
-        ('minimum_chainwork = "xyz"', "expected a hexadecimal number of at most 64 digits, got 'xyz'"),
-        ("minimum_chainwork = 12", "expected a hexadecimal number"),
-        ('checkpoints = ["1:ab"]', "expected a list, each HEIGHT:HASH (64 hex digits)"),
-        ('deny = ["example.org"]', "expected a list, each an address, a network or a node key"),
-        ('mining_key = "../key"', "expected a name of letters"),
-        ('data_dir = ""', "data_dir: expected a path, got ''"),
-        ('genesis = "~nobody-has-this-name/x"', "genesis: expected a path"),
-        (f'log_level = "{"x" * 500}"', f"got '{'x' * 79}…"),
+        ('mine = "yes"', "mine must be true or false, not 'yes'"),
+        ("mine = 1", "mine must be true or false, not 1"),
+        ("mining_workers = 0", "mining_workers must be a whole number from 1 to 1024, not 0"),
+        ("mining_workers = true", "must be a whole number from 1 to 1024, not True"),
+        ("mining_workers = 1.5", "not 1.5"),
+        ('mining_backend = "gpu"', "must be one of auto, hashlib, compiled, numba, cuda, not 'gpu'"),
+        ('listen = "7440"', "listen must be HOST:PORT, not '7440'"),
+        ('peers = "a:1"', "peers must be a list, each HOST:PORT, not 'a:1'"),
+        ('peers = ["a:1", "b"]', "peers must be a list, each HOST:PORT, not ['a:1', 'b']"),
+        ('minimum_chainwork = "xyz"', "must be a hexadecimal number of at most 64 digits, not 'xyz'"),
+        ("minimum_chainwork = 12", "must be a hexadecimal number"),
+        ('checkpoints = ["1:ab"]', "must be a list, each HEIGHT:HASH (64 hex digits)"),
+        ('deny = ["example.org"]', "must be a list, each an address, a network or a node key"),
+        ('mining_key = "../key"', "must be a name of letters"),
+        ('data_dir = ""', "data_dir must be a path, not ''"),
+        ('genesis = "~nobody-has-this-name/x"', "genesis must be a path"),
+        (f'log_level = "{"x" * 500}"', f"not '{'x' * 79}…"),
         ("mine = ", "is not valid TOML"),
     ],
 )
@@ -245,11 +245,11 @@ def test_named_file_must_exist(tmp_path: Path) -> None:
             "a:1",
             "unknown setting 'FACECHAIN_NODE_PERS'; did you mean 'FACECHAIN_NODE_PEERS'?",
         ),
-        ("FACECHAIN_NODE_MINE", "maybe", "FACECHAIN_NODE_MINE: expected true or false, got 'maybe'"),
+        ("FACECHAIN_NODE_MINE", "maybe", "FACECHAIN_NODE_MINE must be true or false, not 'maybe'"),
         (
             "FACECHAIN_NODE_MAX_REORG",
             "ten",
-            "expected a whole number from 0 to 9223372036854775807, got 'ten'",
+            "must be a whole number from 0 to 9223372036854775807, not 'ten'",
         ),
     ],
 )
@@ -273,7 +273,7 @@ def test_variables_of_others_are_left_alone(name: str) -> None:
 
 
 def test_bad_overrides_name_the_option() -> None:
-    with pytest.raises(ConfigError, match="--max-reorg: expected a whole number"):
+    with pytest.raises(ConfigError, match="--max-reorg must be a whole number"):
         load_config(overrides={"max_reorg": -1})
     with pytest.raises(ConfigError, match="override: unknown setting 'max_reorgs'"):
         load_config(overrides={"max_reorgs": 1})

@@ -114,7 +114,7 @@ def test_votes_stay_and_a_line_that_was_cut_short_does_not_count(tmp_path: Path)
     with file.held() as votes:
         assert list(votes.newest_first()) == [vote(32), vote(16)]
         votes.keep(vote(48, branch=1))
-        with pytest.raises(ValueError, match="block 16: expected"):
+        with pytest.raises(ValueError, match=r"already voted for .* at height 16"):
             votes.keep(vote(16, branch=1))
     with file.held() as votes:
         assert votes.at(48) == vote(48, branch=1)

@@ -149,7 +149,7 @@ async def test_token_does_not_follow_a_redirect(serve: Serve) -> None:
 async def test_retry_after_is_kept(serve: Serve) -> None:
     body = '{"error": {"code": "mempool-full", "message": "no room", "expected": 1, "got": 2}}'
     async with NodeApi(await serve(answer(429, body, **{"Retry-After": "30"}))) as client:
-        with pytest.raises(NodeRefused, match="expected 1, got 2; try again in 30 s") as refused:
+        with pytest.raises(NodeRefused, match="mempool-full: no room; try again in 30 s") as refused:
             await client.status()
     assert refused.value.retry_after_seconds == 30
 
@@ -186,7 +186,7 @@ async def test_silent_node_is_unreachable(serve: Serve) -> None:
         raise AssertionError("expected to wait for ever")
 
     async with NodeApi(await serve(silent), request_seconds=0.1) as client:
-        with pytest.raises(UnreachableError, match="none in time"):
+        with pytest.raises(UnreachableError, match="timed out"):
             await client.status()
 
 
@@ -222,5 +222,5 @@ def test_base_urls(api: str, url: str) -> None:
     ["", "ftp://x", "http://", "http://h:99999", "http://h:0", "http://h?x=1", "http://h:x", "http://a..b"],
 )
 def test_what_is_no_url(api: str) -> None:
-    with pytest.raises(UsageError, match="address of the node"):
+    with pytest.raises(UsageError, match="the node's address"):
         base_url(api)

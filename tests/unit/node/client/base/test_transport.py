@@ -79,7 +79,7 @@ async def test_a_certificate_that_nobody_vouches_for_is_named(tmp_path: Path) ->
         (OSError("Multiple exceptions: [Errno 111] Connect call failed, [Errno 111] Connect"), "Connection refused"),
         (OSError(-2, "Name or service not known"), "Name or service not known"),
         (ssl.SSLError(1, "[SSL: WRONG_VERSION_NUMBER] wrong version number"), "wrong version number"),
-        (TimeoutError(), "none in time"),
+        (TimeoutError(), "timed out"),
     ],
 )  # fmt: skip
 def test_reasons_are_those_that_operators_know(error: Exception, reason: str) -> None:

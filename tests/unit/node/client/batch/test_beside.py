@@ -75,7 +75,7 @@ def test_more_groups_are_under_way_only_with_processes_and_a_dead_one_gets_no_mo
     process.process.wait()
     for _ in range(2):
         assert _shown(small.examine(NAMES)) == _shown(examine_names(source, NAMES))
-    assert small._places.qsize() == 1
+    assert small._free_slots.qsize() == 1
     small.close()
 
 

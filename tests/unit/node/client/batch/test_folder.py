@@ -122,7 +122,7 @@ def change_json(path: Path, **changes: object) -> None:
 DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     "an image was exchanged": (
         lambda path: (path / "images/00000012.png").write_bytes(make_png(1)),
-        "00000012.png: expected pixel hash",
+        "00000012.png has the pixel hash",
     ),
     "an image is gone": (
         lambda path: (path / "images/00000012.png").unlink(),
@@ -130,42 +130,45 @@ DAMAGE: Mapping[str, tuple[Callable[[Path], object], str]] = {
     ),
     "records were cut": (
         lambda path: (path / "records.bin").write_bytes((path / "records.bin").read_bytes()[:-1]),
-        "records.bin: expected 5 records, 350 bytes",
+        "must have 70 for each of the batch's 5 images",
     ),
     "records are gone": (lambda path: (path / "records.bin").unlink(), "records.bin"),
     "the manifest is gone": (
         lambda path: (path / "manifest.json").unlink(),
-        "expected manifest.json, got none",
+        "manifest.json is missing",
     ),
     "another manifest": (
         lambda path: (path / "manifest.json").write_bytes(b"{}"),
-        "manifest.json: expected the manifest of these images",
+        "manifest.json does not match the images",
     ),
     "another look": (
         lambda path: (path / "perceptual.bin").write_bytes(bytes(160)),
-        "perceptual.bin: expected the perceptual hashes of these images",
+        "perceptual.bin does not match the images",
     ),
     "looks are gone": (
         lambda path: (path / "perceptual.bin").unlink(),
-        "perceptual.bin: expected the perceptual hashes of a public batch, 160 bytes, got nothing",
+        "perceptual.bin is missing, and a public batch needs it",
     ),
-    "another format": (lambda path: change_json(path / "batch.json", format="x"), "format facechain-batch-1"),
-    "no JSON": (lambda path: (path / "batch.json").write_text("{"), "expected JSON"),
-    "another size": (lambda path: change_json(path / "batch.json", width=33), "the images' size 32 x 32"),
-    "no number": (lambda path: change_json(path / "batch.json", count="5"), "count: expected a whole number"),
-    "no flag": (lambda path: change_json(path / "batch.json", public=1), "public: expected true or false"),
-    "a bad seed": (lambda path: change_json(path / "batch.json", seed="00"), "seed: expected 64"),
+    "another format": (
+        lambda path: change_json(path / "batch.json", format="x"),
+        "must have facechain-batch-1",
+    ),
+    "no JSON": (lambda path: (path / "batch.json").write_text("{"), "is not valid JSON"),
+    "another size": (lambda path: change_json(path / "batch.json", width=33), "the images are 32 x 32"),
+    "no number": (lambda path: change_json(path / "batch.json", count="5"), "count must be a whole number"),
+    "no flag": (lambda path: change_json(path / "batch.json", public=1), "public must be true or false"),
+    "a bad seed": (lambda path: change_json(path / "batch.json", seed="00"), "seed must be 64"),
     "an unknown label": (
         lambda path: change_json(path / "batch.json", model="x"),
-        "model: expected the label",
+        "model must be the label",
     ),
     "stages are no list": (
         lambda path: change_json(path / "batch.json", stages=3),
-        "stages: expected a list",
+        "stages must be a list",
     ),
     "a stage is no record": (
         lambda path: change_json(path / "batch.json", stages=[{}]),
-        "stage 0: expected a stage",
+        "stage 0 is not a valid stage",
     ),
 }
 
@@ -187,8 +190,8 @@ def test_stage_records_that_break_a_limit_or_an_order_are_refused(tmp_path: Path
         ([{**stages[0], "name": "x" * 200}], "name: expected at most 128 bytes"),
         ([{**stages[0], "label": ""}], "a label of its own"),
         ([stages[0], stages[0]], "a label of its own"),
-        ([stages[1]], "inputs that come before it"),
-        ([{**stages[0], "stage_type": "nap"}], "expected a stage record"),
+        ([stages[1]], "is not an earlier stage"),
+        ([{**stages[0], "stage_type": "nap"}], "is not a valid stage record"),
         ([{**stages[0], "details": [["b", "1"], ["a", "1"]]}], "strictly ascending"),
     ):
         change_json(path / "batch.json", stages=changed, model=None, clustering=None)
@@ -390,8 +393,8 @@ def test_empty_and_missing_sources_are_refused(tmp_path: Path) -> None:
     for path, message in (
         (tmp_path / "empty", "at least one image, got none"),
         (zipped(tmp_path / "empty.zip", {}), "at least one image, got none"),
-        (tmp_path / "missing", "a folder, a zip archive or an image, got nothing there"),
-        (tmp_path / "text", "a folder, a zip archive or an image, got 5 bytes"),
+        (tmp_path / "missing", "missing does not exist"),
+        (tmp_path / "text", "a folder, a zip archive or an image: it is 5 bytes"),
     ):
         with pytest.raises(BatchRejected, match=message):
             read_batch(path)
@@ -428,7 +431,7 @@ def test_objects_are_read_once_and_never_another_file(tmp_path: Path) -> None:
     batch: BatchFolder = read_batch(tmp_path)
     assert list(read_objects(batch)) == [(sha256(make_png(1)), make_png(1))]
     (tmp_path / "a.png").write_bytes(make_png(2))
-    with pytest.raises(BatchRejected, match="another file"):
+    with pytest.raises(BatchRejected, match="has changed since the batch was read"):
         list(read_objects(batch))
     shutil.rmtree(tmp_path)
     with pytest.raises(BatchRejected):
@@ -464,7 +467,7 @@ def test_a_private_batch_among_other_files_does_not_become_public(tmp_path: Path
     produce(folder / "monday", public=False)
     (folder / "README.txt").write_text("mine")
     for source in (folder, zip_folder(folder, tmp_path / "out.zip")):
-        with pytest.raises(BatchRejected, match="monday: expected a produced batch by itself"):
+        with pytest.raises(BatchRejected, match="monday is a produced batch among other files"):
             read_batch(source, skip_damaged=True)
     assert len(read_batch(folder / "monday" / "images").records) == 5
 
