@@ -75,7 +75,7 @@ def test_a_folder_has_a_line_for_each_picture_and_without_a_node_files_still_spe
 
     assert detected(capsys, found / "a-marked.png", "--api", silent)[0] == 0
     assert run(["detect", str(found / "d-stranger.png"), "--api", silent]) == 4
-    assert "not looked up: node at" in report(capsys)
+    assert "not looked up: could not reach the node at" in report(capsys)
 
 
 def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capture) -> None:
