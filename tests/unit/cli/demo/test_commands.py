@@ -145,5 +145,5 @@ def test_an_image_is_asked_about_again_while_the_node_fetches_a_block(tmp_path, 
     answers = ["cannot-tell with exit code 8", "cannot-tell with exit code 8", "not-found", "altered"]
     monkeypatch.setattr(Demonstration, "_audit_once", lambda *_, **__: answers.pop(0))
     demonstration = Demonstration(root=tmp_path, sheet=tmp_path / "sheet.png")
-    assert demonstration._verdict("unknown.png", None) == "not-found"
+    assert demonstration._audit_until_conclusive("unknown.png", None) == "not-found"
     assert answers == ["altered"]
