@@ -377,7 +377,7 @@ def check_params_of_version(genesis: Genesis) -> None:
 def check_has_producer(genesis: Genesis) -> None:
     """Raise DecodeError if the genesis names no producer, since nobody could then mine block 1."""
     if all(grant.role is not Role.PRODUCER for grant in genesis.grants):
-        raise DecodeError("grants", expected="at least one producer, who seals the first block", got="none")
+        raise DecodeError("grants", expected="at least one producer, to mine the first block", got="none")
 
 
 def _check_second_rules(genesis: Genesis) -> None:

@@ -62,6 +62,6 @@ def count_statement(day: AuthorDay | None, statement: Statement, height: int, pa
             "author-quota",
             expected=f"at most {quota} bytes a day",
             got=f"{day.size_bytes} bytes since block {day.first_height} and {statement.size_bytes} more; "
-            f"there is room again from block {free} on, in about {(free - height) * params.spacing_ms / _HOUR_MS:.1f} h",
+            f"the quota resets at block {free}, in about {(free - height) * params.spacing_ms / _HOUR_MS:.1f} h",
         )
     return AuthorDay(day.first_height, used)

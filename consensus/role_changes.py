@@ -127,7 +127,7 @@ class RoleChanges:
         ):
             raise RuleViolation(
                 "own-sealer",
-                expected=f"role {SEALING_ROLE.label} to stay with who seals this block",
+                expected=f"role {SEALING_ROLE.label} to stay with this block's producer",
                 got=f"a revocation of {payload.subject.hex()}",
             )
         if payload.role is Role.ADMIN:
@@ -177,7 +177,7 @@ class RoleChanges:
             raise RuleViolation(
                 "state-conflict",
                 expected=f"a key that no administrator asked to revoke in the last {REVOCATION_DAYS} days",
-                got=f"one of which that was asked in block {asked}: it can be rotated from block {free} on",
+                got=f"such a request in block {asked}; the key can be rotated from block {free} on",
             )
 
     def _check_share_of_rotation(self, held_blocks: int) -> None:

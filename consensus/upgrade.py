@@ -50,9 +50,9 @@ class UpgradeNeeded(ConsensusError):
         """Report that the unsupported ``version`` is in force from block ``height`` on."""
         super().__init__(
             "upgrade-needed",
-            f"block {height}: expected software that knows protocol version {version}, got one that knows "
-            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}; install a release that knows it and start "
-            f"again: the chain up to block {height - 1} is complete and stays as it is",
+            f"block {height} needs protocol version {version}, but this release supports only "
+            f"{', '.join(map(str, sorted(SUPPORTED_VERSIONS)))}; install a newer release and restart the node. "
+            f"The chain up to block {height - 1} is intact",
         )
         self.version = version
         self.height = height

@@ -21,7 +21,7 @@ NAMED_ROLES: Final = PERMISSIONS[Kind.IMAGE_BATCH]
 """Roles whose grant proposals can give the key a name."""
 
 _MARK, _END = "name: ", "; "
-_ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces and any of -.,&'()+/, with a letter, and no digits of a key"
+_ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces and any of -.,&'()+/, with at least one letter, and not resembling a key"
 _PUNCTUATION: Final = frozenset(" -.,&'()+/")
 _KEY: Final = re.compile(r"(?=.*\d)[0-9a-fA-F]{8,}|[\W\d_]*")
 

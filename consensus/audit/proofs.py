@@ -309,7 +309,7 @@ class _Walk:
             vouched = f"signed by administrators, checkpoints from the genesis: {len(self.evidence.links)}"
         tip = f"confirmations {above}, tip {anchor.height} {anchor.hash.hex()}, {vouched}"
         if self.headers is not None:
-            tip += f", {confirm(self.headers, genesis, anchor)} confirmations of the tip on the given headers"
+            tip += f", confirmations of that tip in your headers: {confirm(self.headers, genesis, anchor)}"
         return Status.PASSED, f"{tip}; network {genesis.network_id.hex()} ({named})"
 
     def _check_ancestor(self, height: int, block_hash: bytes, path: tuple[bytes, ...]) -> None:
@@ -350,7 +350,7 @@ class _Walk:
             raise ProofError("provenance", expected=f"stage {missing}", got="nothing")
         self._check_counts()
         self._check_later()
-        return Status.PASSED, f"{len(known)} statements about it"
+        return Status.PASSED, f"related statements: {len(known)}"
 
     def _check_counts(self) -> None:
         """Compare the withdrawals shown with the chain's count, so that none can be hidden (since version 2)."""

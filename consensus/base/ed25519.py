@@ -165,9 +165,9 @@ def check_library() -> None:
     """
     for what, key, signature, valid in _KNOWN_ANSWERS:
         if verify(bytes.fromhex(key), bytes.fromhex(signature), _KNOWN_MESSAGE) is not valid:
-            wanted = "accepted" if valid else "refused"
+            mistake = "rejects" if valid else "accepts"
             raise LibraryMismatch(
                 "ed25519-library",
-                f"a signature with {what}: expected the library to have it {wanted}, got the contrary; install the "
-                "version of PyNaCl that constraints.txt names",
+                f"the Ed25519 library wrongly {mistake} a signature with {what}; install the version of PyNaCl "
+                "that constraints.txt names",
             )

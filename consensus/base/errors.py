@@ -54,9 +54,9 @@ _ALL: Final = (
     _rule("bad-height", "the height is not the parent's height plus one"),
     _temporary("unknown-version", "the header's version is not one that this node knows"),
     _rule("bad-version", "the header's version is not in force at this height"),
-    _rule("bad-seal", "the seal is not the producer's signature over the header", cacheable=False),
-    _rule("unauthorized-producer", "the sealing key is no producer under the parent's state"),
-    _rule("producer-share", "the key sealed more of the last blocks than the share allows"),
+    _rule("bad-seal", "the producer's signature over the header is not valid", cacheable=False),
+    _rule("unauthorized-producer", "the block's signer is not a producer in the parent's state"),
+    _rule("producer-share", "the key mined more of the recent blocks than its share allows"),
     _rule(
         "below-checkpoint", "the chain forks off below an accepted checkpoint", punish=False, cacheable=False
     ),
@@ -66,7 +66,7 @@ _ALL: Final = (
     _rule("bad-state-root", "the state after the block is not the one that the header commits to"),
     _rule("oversized", "a size limit of the network is exceeded"),
     _rule("too-many-statements", "the body holds more statements than the limit"),
-    _rule("author-quota", "one author fills more of the block, or of a day, than the limit", punish=False),
+    _rule("author-quota", "an author exceeds its byte quota for the block or the day", punish=False),
     _rule("early-heartbeat", "an empty block comes before the heartbeat interval is over"),
     # statements
     _rule("bad-signature", "the signature does not verify under the author's key", cacheable=False),
@@ -75,12 +75,12 @@ _ALL: Final = (
     _rule("expired-statement", "the statement's last valid height is past", punish=False),
     _rule("bad-payload", "the payload breaks a rule of its kind"),
     _rule("payload-mismatch", "the payload does not hash to the header's payload hash", cacheable=False),
-    _rule("state-conflict", "what the payload asks for does not fit the state of this chain", punish=False),
+    _rule("state-conflict", "the requested change conflicts with the chain state", punish=False),
     _rule("unknown-reference", "a statement named as input is not on this chain", punish=False),
     _rule("unknown-proposal", "the approved proposal is not open on this chain", punish=False),
     _rule("duplicate-approval", "this administrator approved the proposal already", punish=False),
     _rule("last-admin", "the change would leave fewer administrators than the quorum", punish=False),
-    _rule("own-sealer", "the block takes the role producer from the key that seals it", punish=False),
+    _rule("own-sealer", "the block revokes the producer role of its own signer", punish=False),
 )
 
 RULES: Final[Mapping[str, Rule]] = MappingProxyType({rule.code: rule for rule in _ALL})

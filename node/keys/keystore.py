@@ -128,7 +128,8 @@ def read_key_file(path: Path, key_type: type[AnyKey], ask: Ask) -> AnyKey:
     key = key_type(_decrypt(path, text, ask))
     if key.public != info.public:
         raise KeyFileInvalid(
-            str(path), expected=f"the private key of {info.public.hex()}", got=f"that of {key.public.hex()}"
+            f"{path} names public key {info.public.hex()}, but contains the private key of {key.public.hex()}",
+            advice="restore it from a backup",
         )
     return key
 
@@ -233,7 +234,7 @@ def _kind(path: Path, text: str) -> KeyKind | None:
     known = KeyKind.__members__.values()
     if line[1].strip() not in known:
         raise KeyFileInvalid(
-            str(path), expected=f"Facechain-Key: {' or '.join(known)}", got=line[1][:SHOWN_CHARACTERS]
+            f"{path} says Facechain-Key: {line[1][:SHOWN_CHARACTERS]!r}, but the kind must be {' or '.join(known)}"
         )
     return KeyKind(line[1].strip())
 
@@ -258,7 +259,7 @@ def _public(text: str) -> bytes:
     """Parse a hex public key or raise ValueError. Both lengths are checked, because `fromhex` skips spaces."""
     public = bytes.fromhex(text)
     if len(text) != 2 * PUBLIC_KEY_BYTES or len(public) != PUBLIC_KEY_BYTES:
-        raise ValueError(f"expected {2 * PUBLIC_KEY_BYTES} hex digits, got {text[:SHOWN_CHARACTERS]!r}")
+        raise ValueError(f"public key {text[:SHOWN_CHARACTERS]!r} is not {2 * PUBLIC_KEY_BYTES} hex digits")
     return public
 
 

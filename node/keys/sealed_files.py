@@ -38,7 +38,7 @@ class SealedFileInvalid(Exception):
     def __init__(self, *, expected: str, got: str) -> None:
         self.expected = expected
         self.got = got
-        super().__init__(f"expected {expected}, got {got}")
+        super().__init__(f"cannot decrypt the image: {got}")
 
 
 def is_sealed(data: bytes) -> bool:
@@ -83,10 +83,12 @@ def unseal(data: bytes, key: bytes) -> bytes:
         SealedFileInvalid: the format or version is unknown, the key is wrong, or the data was modified.
     """
     if not is_sealed(data):
-        raise SealedFileInvalid(expected="an encrypted image", got="other bytes")
+        raise SealedFileInvalid(expected="an encrypted image", got="the file is not encrypted")
     if not data.startswith(_PREFIX):
         found = int.from_bytes(data[len(MAGIC) : len(_PREFIX)], "big")
-        raise SealedFileInvalid(expected=f"version {VERSION}", got=f"{found}; a newer release may read it")
+        raise SealedFileInvalid(
+            expected=f"version {VERSION}", got=f"its format version {found} needs a newer release"
+        )
     return b"".join(_opened(data, _cipher(key, data[len(_PREFIX) : _HEAD_BYTES])))
 
 
@@ -99,7 +101,7 @@ def _opened(data: bytes, cipher: ChaCha20Poly1305) -> Iterator[bytes]:
         except (InvalidTag, ValueError) as error:
             raise SealedFileInvalid(
                 expected="data that this key decrypts",
-                got=f"other data in chunk {number + 1} of {len(starts)}",
+                got=f"the key is wrong, or chunk {number + 1} of {len(starts)} is damaged",
             ) from error
 
 

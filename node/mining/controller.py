@@ -232,7 +232,7 @@ class MinerController:
                 producer=self._key.public, now_ms=self._block_time_ms(situation)
             )
         except ConsensusError as error:
-            log.warning("no template for block %d: %s", situation.height, error.diagnostics())
+            log.warning("cannot build block %d for mining: %s", situation.height, error.diagnostics())
             await self._wait_for_news(TEMPLATE_SECONDS_MAX)
             return
         if template.header.previous != situation.tip_hash:

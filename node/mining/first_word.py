@@ -71,7 +71,7 @@ class FirstWordSearch(ABC):
         for target in (2**255, 2**245):
             expected, got = search(prefix, target, 0, nonces), self(prefix, target, 0, nonces)
             if expected != got:
-                raise CodeIsWrong(f"{self.name}: expected nonce {expected}, got {got}")
+                raise CodeIsWrong(f"{self.name} failed its self-test: it found nonce {got}, not {expected}")
 
 
 @lru_cache(maxsize=4)

@@ -65,7 +65,7 @@ class HashlibWorkers:
         installed.
         """
         if not 1 <= count <= WORKERS_MAX:
-            raise ValueError(f"mining workers: expected 1 to {WORKERS_MAX}, got {count}")
+            raise ValueError(f"the number of mining workers must be 1 to {WORKERS_MAX}, not {count}")
         self._slots = [_Slot(index, count) for index in range(count)]
         self.backend = chosen(backend)
         self._is_named = backend is not Backend.AUTO
@@ -113,7 +113,7 @@ class HashlibWorkers:
         running, and MinerBroken if all workers keep crashing.
         """
         if self._found is not None:
-            raise WorkersBusy("mine: expected one call at a time, got a second one; cancel the first")
+            raise WorkersBusy("a nonce search is already running; cancel it before starting another")
         self._jobs += 1
         self._found = asyncio.get_running_loop().create_future()
         try:
@@ -195,16 +195,18 @@ class HashlibWorkers:
         code = await _end(process)
         slot.crashes += 1
         if slot.crashes > CRASHES_IN_A_ROW_MAX:
-            log.error("mining worker %d ended %d times in a row and is given up", slot.index, slot.crashes)
+            log.error(
+                "mining worker %d crashed %d times in a row and stays stopped", slot.index, slot.crashes
+            )
             self._check_alive()
             return
         log.error(
-            "mining worker %d (process %d) ended with %s; starting it again", slot.index, process.pid, code
+            "mining worker %d (process %d) exited with %s; restarting it", slot.index, process.pid, code
         )
         try:
             await self._spawn(slot)
         except OSError:
-            log.exception("mining worker %d could not be started again and is given up", slot.index)
+            log.exception("mining worker %d could not be restarted and stays stopped", slot.index)
             slot.crashes = CRASHES_IN_A_ROW_MAX + 1
             self._check_alive()
             return
@@ -216,7 +218,7 @@ class HashlibWorkers:
         gone = all(slot.crashes > CRASHES_IN_A_ROW_MAX for slot in self._slots)
         if gone and self._found is not None and not self._found.done():
             self._found.set_exception(
-                MinerBroken("mining: expected a worker process that stays alive, got none")
+                MinerBroken("all mining workers keep crashing; see the log for their exit codes")
             )
 
     async def _spawn(self, slot: _Slot) -> None:

@@ -223,7 +223,7 @@ class Connection:
         heard, before = self._heard_frames, self._listened_seconds()
         while self._heard_frames == heard and self._failure is None:
             if self._listened_seconds() - before >= seconds:
-                text = f"expected a sign of life within {seconds:g} s, as the peer opened another connection"
+                text = f"the peer opened another connection and was silent on this one for {seconds:g} s"
                 self._fail(PeerTimeout(Reason.PING_TIMEOUT, text))
                 return
             await asyncio.sleep(PROBE_POLL_SECONDS)
@@ -239,7 +239,7 @@ class Connection:
 
     def give_up(self) -> None:
         """Drop the connection to a peer that is not reading, and free its send queue immediately."""
-        text = f"expected a peer that reads, got {self._queued_bytes} bytes that wait while memory is short"
+        text = f"memory is short, and the peer has not read {self._queued_bytes} queued bytes"
         self._drop_queue()
         self._fail(PeerTimeout(Reason.SLOW_READER, text))
 
@@ -276,7 +276,7 @@ class Connection:
     def _on_silence(self) -> None:
         """Start closing the connection after an idle timeout. The pending `receive` then raises the error."""
         idle_seconds = self._timeouts.idle_seconds
-        silent = PeerTimeout(Reason.IDLE_TIMEOUT, f"expected a message within {idle_seconds:g} s, got none")
+        silent = PeerTimeout(Reason.IDLE_TIMEOUT, f"the peer sent nothing for {idle_seconds:g} s")
         self._ending = asyncio.create_task(self._end(silent), name="wire silence")
 
     def _end_of(self, received: aiohttp.WSMessage) -> WireError:
@@ -296,15 +296,12 @@ class Connection:
             return ConnectionClosed(
                 Reason.OVERSIZED_MESSAGE, "the peer refused a message as too big", by_peer=True
             )
-        return ConnectionClosed(
-            Reason.CONNECTION_LOST, "expected a Disconnect, got the end of the connection"
-        )
+        return ConnectionClosed(Reason.CONNECTION_LOST, "the connection ended without a Disconnect message")
 
     def _slow_reader(self) -> PeerTimeout:
         return PeerTimeout(
             Reason.SLOW_READER,
-            f"expected the peer to read within {self._timeouts.send_seconds:g} s, "
-            f"got {self._queued_bytes} bytes stuck in the send queue",
+            f"the peer did not read {self._queued_bytes} queued bytes within {self._timeouts.send_seconds:g} s",
         )
 
     async def _write(self) -> None:
@@ -336,13 +333,8 @@ class Connection:
             if self.session.awaits_pong:
                 waited = self._waited_seconds - self._waited_before_ping
                 if waited >= self._timeouts.pong_seconds:
-                    self._fail(
-                        PeerTimeout(
-                            Reason.PING_TIMEOUT,
-                            f"expected the answer to a ping within {self._timeouts.pong_seconds:g} s, "
-                            "got other messages only",
-                        )
-                    )
+                    text = f"the peer did not answer a ping within {self._timeouts.pong_seconds:g} s"
+                    self._fail(PeerTimeout(Reason.PING_TIMEOUT, text))
                     return
                 continue
             self._waited_before_ping = self._waited_seconds

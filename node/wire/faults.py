@@ -103,7 +103,7 @@ class WrongNetwork(HandshakeError):
     def __init__(self, *, expected: bytes, got: bytes) -> None:
         super().__init__(
             Reason.WRONG_NETWORK,
-            f"expected network {expected.hex()}, got {got.hex()}; check the genesis file of both nodes",
+            f"the nodes are on different networks, {expected.hex()} and {got.hex()}; compare their genesis files",
         )
         self.expected = expected
         self.got = got
@@ -115,8 +115,8 @@ class VersionMismatch(HandshakeError):
     def __init__(self, *, expected: tuple[int, int], got: tuple[int, int]) -> None:
         super().__init__(
             Reason.VERSION_MISMATCH,
-            f"expected a protocol version of {expected[0]} to {expected[1]}, got {got[0]} to {got[1]}; "
-            f"upgrade the older node",
+            f"the nodes support different wire protocol versions, {expected[0]} to {expected[1]} and "
+            f"{got[0]} to {got[1]}; upgrade the older node",
         )
         self.expected = expected
         self.got = got
@@ -128,8 +128,7 @@ class SelfConnection(HandshakeError):
     def __init__(self) -> None:
         super().__init__(
             Reason.SELF_CONNECTION,
-            "expected another node's key, got this node's own; the address is this node's, "
-            "or the node key was copied",
+            "both ends have the same node key: the node dialled itself, or node-key.pem was copied",
         )
 
 
@@ -137,10 +136,7 @@ class AlreadyConnected(HandshakeError):
     """The peer claims the key of a node that is already connected, and a second connection would replace the first."""
 
     def __init__(self, *, node_key: bytes) -> None:
-        super().__init__(
-            Reason.DUPLICATE_CONNECTION,
-            f"expected a node without a connection to this one, got {node_key.hex()}",
-        )
+        super().__init__(Reason.DUPLICATE_CONNECTION, f"node {node_key.hex()} is already connected")
         self.node_key = node_key
 
 
@@ -151,8 +147,7 @@ class BadHandshakeSignature(HandshakeError):
 
     def __init__(self, *, node_key: bytes) -> None:
         super().__init__(
-            Reason.BAD_HANDSHAKE_SIGNATURE,
-            f"expected a signature of node {node_key.hex()} over this handshake, got one that does not verify",
+            Reason.BAD_HANDSHAKE_SIGNATURE, f"the handshake signature of node {node_key.hex()} is not valid"
         )
 
 
@@ -162,8 +157,8 @@ class CertificateMismatch(HandshakeError):
     def __init__(self, *, expected: bytes, got: bytes) -> None:
         super().__init__(
             Reason.CERTIFICATE_MISMATCH,
-            f"expected server certificate {expected.hex()}, the peer saw {got.hex()}; "
-            "a relay in between ends TLS itself",
+            f"the nodes saw different TLS certificates, {expected.hex()} and {got.hex()}; "
+            "a proxy or an attacker is intercepting TLS",
         )
         self.expected = expected
         self.got = got
@@ -182,9 +177,7 @@ class HandshakeTimeout(HandshakeError):
     """The peer did not finish the handshake in time."""
 
     def __init__(self, seconds: float) -> None:
-        super().__init__(
-            Reason.HANDSHAKE_TIMEOUT, f"expected a finished handshake within {seconds:g} s, got silence"
-        )
+        super().__init__(Reason.HANDSHAKE_TIMEOUT, f"the handshake did not finish within {seconds:g} s")
 
 
 class HandshakeRefused(HandshakeError):

@@ -52,12 +52,12 @@ def open_identity(directory: Path) -> TlsIdentity:
         _write_private(path, _make_pem())
     mode = path.stat().st_mode & 0o777
     if mode & 0o077:
-        raise TlsError(f"{path}: expected mode 0600, got {mode:04o}; run: chmod 600 {path}")
+        raise TlsError(f"{path} is accessible to other users (mode {mode:04o}); run: chmod 600 {path}")
     try:
         certificate = x509.load_pem_x509_certificate(path.read_bytes())
     except ValueError as error:
         raise TlsError(
-            f"{path}: expected a PEM key and certificate, got {error}; delete the file, a new one is made"
+            f"{path} is not a TLS certificate ({error}); delete it, and the node creates a new one"
         ) from error
     return TlsIdentity(
         path=path, certificate_hash=sha256(certificate.public_bytes(serialization.Encoding.DER))
@@ -73,8 +73,8 @@ def server_context(identity: TlsIdentity) -> ssl.SSLContext:
         context.load_cert_chain(identity.path)
     except (ssl.SSLError, OSError) as error:
         raise TlsError(
-            f"{identity.path}: expected a matching key and certificate, got {error}; "
-            "delete the file, a new one is made"
+            f"{identity.path} has no matching TLS key and certificate ({error}); "
+            "delete it, and the node creates a new one"
         ) from error
     return context
 

@@ -181,7 +181,7 @@ class Listener:
     def port(self) -> int:
         """The port being listened on. If port 0 was requested, this is the one that the system chose."""
         if self._socket is None:
-            raise RuntimeError("expected an entered Listener, got one that does not listen")
+            raise RuntimeError("the Listener has no port until it is entered with `async with`")
         return int(self._socket.getsockname()[1])
 
     @property
@@ -227,7 +227,7 @@ class Listener:
                     accepted, address = await loop.sock_accept(listening)
                 except OSError as error:
                     # Out of file descriptors, or the client gave up. Neither should stop the listener.
-                    _log.warning("accept failed, trying again: %s", error)
+                    _log.warning("could not accept a peer connection, retrying: %s", error)
                     await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                     continue
                 self._take_in(accepted, str(address[0]), admissions, server, context)
@@ -278,7 +278,7 @@ class Listener:
             async with asyncio.timeout_at(pending.deadline + self._timeouts.close_seconds):
                 await pending.settled.wait()
         except (OSError, TimeoutError) as error:
-            _log.debug("inbound socket dropped before its proof: %r", error)
+            _log.debug("inbound socket dropped during the handshake: %r", error)
         finally:
             del self._pending[protocol]
 
@@ -292,7 +292,7 @@ class Listener:
             timeout=self._timeouts.close_seconds,
         )
         if pending is None or request.path != PATH or not websocket.can_prepare(request).ok:
-            response = web.Response(status=404, text=f"expected a WebSocket upgrade on {PATH}\n")
+            response = web.Response(status=404, text=f"this port serves only facechain peers, on {PATH}\n")
             response.force_close()
             return response
         remote = request.transport.get_extra_info("peername") if request.transport else None
@@ -370,12 +370,11 @@ async def _upgrade(
             )
     except TimeoutError:
         raise ConnectFailed(
-            Reason.UNREACHABLE,
-            f"{host}:{port}: expected an answer within {timeouts.connect_seconds:g} s, got none",
+            Reason.UNREACHABLE, f"{host}:{port} did not answer within {timeouts.connect_seconds:g} s"
         ) from None
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise ConnectFailed(
-            Reason.UNREACHABLE, f"{host}:{port}: expected a facechain peer port, got: {error}"
+            Reason.UNREACHABLE, f"cannot reach a facechain peer at {host}:{port}: {error}"
         ) from error
 
 
@@ -426,7 +425,7 @@ async def _exchange(websocket: WebSocket, machine: Handshake) -> HandshakeResult
             raise HandshakeProtocolError(f"expected a binary message, got {received.type.name}")
         if received.type is not WSMsgType.BINARY:
             raise HandshakeRefused(
-                Reason.CONNECTION_LOST, "expected the peer's part of the handshake, got the end"
+                Reason.CONNECTION_LOST, "the peer closed the connection during the handshake"
             )
         for event in machine.receive(received.data):
             if isinstance(event, HandshakeDone):

@@ -348,7 +348,7 @@ CASES = (
     case(changed_record, 3, "00000001.png", "has the pixel hash", "but records.bin lists"),
     case(wrong_passphrase, 5, "wrong passphrase for key", "try again"),
     case(node_down, 4, "http://127.0.0.1:", "could not reach the node", "Connection refused", "--resume"),
-    case(peer_of_another_network, 5, "expected network", "got"),
+    case(peer_of_another_network, 5, "different networks", "genesis files"),
     case(bad_toml, 3, "config.toml", "is not valid TOML", "line 1"),
     case(unknown_key, 3, "config.toml", "'minig'", "did you mean"),
     case(wrong_type, 3, "config.toml", "max_inbound", "expected", "'many'"),

@@ -51,7 +51,7 @@ def test_headers_are_kept_continued_and_hold_proofs(
     assert again == second
     no_node(monkeypatch)
     assert run(["verify", picture, str(proof), "--headers", str(chain), "--network", network]) == 0
-    assert "3 confirmations of the tip on the given headers" in report(capsys)
+    assert "confirmations of that tip in your headers: 3" in report(capsys)
     code, err = failure(
         capsys, "verify", picture, str(proof), "--headers", str(chain), "--network", "ab" * 32
     )

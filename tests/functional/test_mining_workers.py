@@ -98,7 +98,7 @@ async def test_a_killed_worker_is_started_again_and_goes_on(
     )
     assert killed not in workers.process_ids
     (record,) = (item for item in caplog.records if item.levelno == logging.ERROR)
-    assert f"process {killed}) ended with -9" in record.message
+    assert f"process {killed}) exited with -9" in record.message
     await cancel(task)
     await workers.mine(PREFIX, EASY)
 
@@ -154,9 +154,9 @@ async def test_closing_ends_the_processes() -> None:
 async def test_workers_that_never_come_up_fail_the_call(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("facechain.node.mining.workers.MODULE", "facechain.node.mining.absent")
     async with HashlibWorkers(1) as workers:
-        with pytest.raises(MinerBroken, match="got none"):
+        with pytest.raises(MinerBroken, match="workers keep crashing"):
             await workers.mine(PREFIX, EASY)
-        with pytest.raises(MinerBroken, match="got none"):
+        with pytest.raises(MinerBroken, match="workers keep crashing"):
             await workers.mine(PREFIX, EASY)
 
 

@@ -56,7 +56,7 @@ def test_a_node_that_does_not_know_the_version_stops_before_it(
             log = (node.data_dir / "output.log").read_text()
             assert f"protocol version 3 is scheduled for block {height} but is not supported" in log
             assert log.splitlines()[-1].startswith(
-                f"error: upgrade-needed: block {height}: expected software that"
+                f"error: upgrade-needed: block {height} needs protocol version"
             )
             assert not node.run_file.exists()
     for node in (first, second):
@@ -89,7 +89,7 @@ async def test_nodes_that_know_the_version_go_on_and_others_sync_up_to_it(
         await follower.until(lambda: follower.height >= 8)
         versions = [version_of(follower, height) for height in range(9)]
         assert versions == [1] * 5 + [3] * 4
-        with pytest.raises(UpgradeNeeded, match="block 5: expected software that knows protocol version 3"):
+        with pytest.raises(UpgradeNeeded, match="block 5 needs protocol version 3"):
             async with live_node(tmp_path / "c", genesis, peers=[miner]) as late:
                 await late.running
         assert late.height == 4

@@ -113,7 +113,7 @@ def test_who_used_up_the_daily_quota_goes_on_the_next_day(
         err = capsys.readouterr().err
         assert "author-quota: " in err
         assert "expected at most 4500 bytes a day, got" in err
-        assert "there is room again from block 2 on, in about 24.0 h; the batch is kept in the outbox" in err
+        assert "the quota resets at block 2, in about 24.0 h; the batch is kept in the outbox" in err
         thread.seal()
         thread.node.blocks_after_submit = 1
         assert output(capsys, "submit", "--resume", "--wait", "1")["receipts"][0]["complete"]

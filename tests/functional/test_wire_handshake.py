@@ -102,7 +102,7 @@ async def test_a_node_that_dials_itself_is_told_so(tmp_path: Path) -> None:
 async def test_versions_that_do_not_meet_are_refused(tmp_path: Path) -> None:
     failures = Failures()
     async with listening(tmp_path, failures.serve, on_refused=failures.on_refused) as listener:
-        with pytest.raises(VersionMismatch, match="expected a protocol version of 7 to 8, got 1 to 4"):
+        with pytest.raises(VersionMismatch, match="wire protocol versions, 7 to 8 and 1 to 4"):
             await connect("127.0.0.1", listener.port, local=local_node(2, versions=(7, 8)), timeouts=QUICK)
         assert isinstance(await refused_by(failures), VersionMismatch)
 
@@ -150,7 +150,7 @@ async def test_a_listener_that_never_speaks_is_given_up(tmp_path: Path) -> None:
 
     server = await asyncio.start_server(mute, "127.0.0.1", 0)
     async with server:
-        with pytest.raises(ConnectFailed, match=r"expected an answer within 0\.5 s, got none"):
+        with pytest.raises(ConnectFailed, match=r"did not answer within 0\.5 s"):
             await connect(
                 "127.0.0.1", server.sockets[0].getsockname()[1], local=local_node(2), timeouts=HASTY
             )
@@ -166,7 +166,7 @@ async def test_a_responder_that_stays_silent_after_the_upgrade_is_given_up(tmp_p
         return websocket
 
     async with https_server(tmp_path, serve) as port:
-        with pytest.raises(HandshakeTimeout, match=r"within 0\.3 s, got silence"):
+        with pytest.raises(HandshakeTimeout, match=r"did not finish within 0\.3 s"):
             await connect("127.0.0.1", port, local=local_node(2), timeouts=HASTY)
 
 
@@ -190,7 +190,7 @@ async def test_another_https_server_is_no_peer(tmp_path: Path) -> None:
         return aiohttp.web.Response(text="hello")
 
     async with https_server(tmp_path, serve) as port:
-        with pytest.raises(ConnectFailed, match="expected a facechain peer port, got"):
+        with pytest.raises(ConnectFailed, match="cannot reach a facechain peer at"):
             await connect("127.0.0.1", port, local=local_node(2), timeouts=QUICK)
 
 

@@ -78,7 +78,7 @@ class VersionCheck:
         due = self._last.get(node.name)
         if due is None or (needed.version, needed.height) != (due.version, due.height):
             raise Violation(f"{node.name} stopped before a version that it knows: {needed}")
-        words = f"block {due.height}: expected software that knows protocol version {due.version}, got one"
+        words = f"block {due.height} needs protocol version {due.version}, but this release"
         if not needed.message.startswith(words):
             raise Violation(f"{node.name} stopped and said {needed}, expected {words!r}")
         self.stops += 1

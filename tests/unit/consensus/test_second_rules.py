@@ -213,9 +213,9 @@ def test_the_library_gives_the_known_answers(monkeypatch: pytest.MonkeyPatch) ->
     for careless, what in (
         (
             lambda signed, _key: signed,
-            "whose small part is left over: expected the library to have it refused",
+            "wrongly accepts a signature with a key of mixed order, whose small part is left over",
         ),
-        (_refuse, "whose small part cancels out: expected the library to have it accepted"),
+        (_refuse, "wrongly rejects a signature with a key of mixed order, whose small part cancels out"),
     ):
         monkeypatch.setattr(ed25519, "crypto_sign_open", careless)
         with pytest.raises(ed25519.LibraryMismatch, match=what):
@@ -288,8 +288,7 @@ def test_an_author_waits_for_its_next_day_when_the_quota_is_used_up() -> None:
     code, got = refusal(chain, batches[2])
     assert code == "author-quota"
     assert (
-        got
-        == f"{2 * size} bytes since block 2 and {size} more; there is room again from block 6 on, in about 18.0 h"
+        got == f"{2 * size} bytes since block 2 and {size} more; the quota resets at block 6, in about 18.0 h"
     )
     chain.mine([chain.batch(OTHER, 30), say(chain, PRODUCER, Cancel(note="other kinds have some more"))])
     chain.mine()

@@ -127,7 +127,7 @@ def test_a_vote_is_a_checkpoint_and_nothing_else() -> None:
 def test_seal_and_state_of_a_link_are_checked() -> None:
     first, second, *_ = links()
     unsealed = replace(first, sealed=SealedHeader(first.sealed.header, bytes(64)))
-    assert "the seal is not the producer's signature" in refusal(unsealed)
+    assert "the producer's signature over the header is not valid" in refusal(unsealed)
     assert refusal(replace(first, sub_roots=second.sub_roots)).startswith("state root of block 5: expected")
     assert refusal(replace(first, administrators=second.administrators)).startswith("sparse")
     foreign = replace(first.administrators, value=STRANGER.public * 3)

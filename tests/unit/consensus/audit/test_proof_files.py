@@ -185,6 +185,6 @@ def test_evidence_that_a_stranger_made_passes_alone_but_not_against_headers() ->
     assert verdict.failure.name == "chain"
     checked = verify_evidence(truth, network_id=genesis.network_id, headers=headers)
     assert checked.is_verified
-    assert "1 confirmations of the tip on the given headers" in checked.layers[-2].detail
+    assert "confirmations of that tip in your headers: 1" in checked.layers[-2].detail
     other = LightClient.from_genesis(make_genesis(name="another"))
     assert not verify_evidence(truth, headers=other).is_verified

@@ -124,7 +124,7 @@ def test_every_layer_says_what_it_checked() -> None:
             f"confirmations 3, tip 4 {anchor.hash.hex()}, checkpoint at height 2; "
             f"network {registered().chain.network_id.hex()} (the trusted network)"
         ),
-        "4 statements about it",
+        "related statements: 4",
     ]
 
 

@@ -35,7 +35,7 @@ def stopped(builder: ChainBuilder) -> ChainState:
 
 
 async def test_it_ends_when_nothing_better_comes(builder: ChainBuilder) -> None:
-    with pytest.raises(UpgradeNeeded, match="block 3: expected software that knows protocol version 7"):
+    with pytest.raises(UpgradeNeeded, match="block 3 needs protocol version 7"):
         await VersionWatch(stopped(builder)).run()
 
 

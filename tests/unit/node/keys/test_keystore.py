@@ -156,7 +156,7 @@ def test_damaged_key_file_is_named_as_such(keystore: Keystore, change: object) -
     path = keystore.new("alice", PASSPHRASE).path
     assert callable(change)
     path.write_text(change(path.read_text()))
-    reasons = "expected|is not a (complete )?key file|lacks the lines|as an Ed25519 private key"
+    reasons = "the kind must be ledger or node|is not a (complete )?key file|lacks the lines|as an Ed25519 private key"
     with pytest.raises(KeyFileInvalid, match=rf"alice\.pem.* ({reasons})"):
         keystore.open("alice", ask)
 

@@ -57,17 +57,17 @@ def test_no_change_of_the_bytes_goes_unnoticed() -> None:
         "longer": sealed + b"\0",
     }
     for name, changed in changes.items():
-        with pytest.raises(SealedFileInvalid, match="expected data that this key decrypts"):
+        with pytest.raises(SealedFileInvalid, match="the key is wrong, or chunk"):
             pytest.fail(f"{name}: {len(unseal(changed, KEY))} bytes came out")
 
 
 def test_other_keys_versions_and_files_are_refused() -> None:
     sealed = seal(image(10), KEY)
-    with pytest.raises(SealedFileInvalid, match="expected data that this key decrypts"):
+    with pytest.raises(SealedFileInvalid, match="the key is wrong, or chunk"):
         unseal(sealed, seed("another key"))
-    with pytest.raises(SealedFileInvalid, match="expected version 1, got 2"):
+    with pytest.raises(SealedFileInvalid, match="format version 2 needs a newer release"):
         unseal(MAGIC + b"\0\2" + sealed[10:], KEY)
-    with pytest.raises(SealedFileInvalid, match="expected an encrypted image"):
+    with pytest.raises(SealedFileInvalid, match="the file is not encrypted"):
         unseal(b"\x89PNG", KEY)
 
 

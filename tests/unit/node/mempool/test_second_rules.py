@@ -45,7 +45,7 @@ def test_pool_and_miner_keep_to_the_daily_quota() -> None:
     batches = [chain.batch(SUBMITTER, 30, name=str(number)) for number in range(4)]
     for batch in batches[:3]:
         pool.add(batch, tip_of(chain))
-    with pytest.raises(RuleViolation, match=r"author-quota: .*there is room again from block 5 on"):
+    with pytest.raises(RuleViolation, match=r"author-quota: .*the quota resets at block 5,"):
         pool.add(batches[3], tip_of(chain))
     for batch in batches[:3]:
         chosen = pool.select(tip_of(chain))

@@ -63,7 +63,7 @@ def test_bad_ranges_are_refused_as_by_the_plain_search() -> None:
 
 def test_code_that_finds_something_else_is_not_used(monkeypatch) -> None:
     monkeypatch.setattr(CompiledSearch, "words", lambda _self, _prefix: (0,) * 14)
-    with pytest.raises(CodeIsWrong, match="expected nonce"):
+    with pytest.raises(CodeIsWrong, match="failed its self-test: it found nonce"):
         CompiledSearch(vector_form(4))
 
 

@@ -244,7 +244,7 @@ def test_a_refusal_tells_the_peer_why_after_its_own_hello() -> None:
     assert isinstance(hello, Hello)
     assert isinstance(farewell, Disconnect)
     assert farewell.reason == Reason.WRONG_NETWORK
-    assert farewell.detail.startswith(f"expected network {OTHER_NETWORK_ID.hex()}, got {NETWORK_ID.hex()}")
+    assert f"different networks, {OTHER_NETWORK_ID.hex()} and {NETWORK_ID.hex()}" in farewell.detail
 
 
 def test_the_first_event_shows_an_unproven_hello() -> None:

@@ -24,14 +24,14 @@ def test_an_identity_is_made_once_and_private(tmp_path: Path) -> None:
 def test_a_certificate_that_others_can_read_is_refused(tmp_path: Path) -> None:
     identity = open_identity(tmp_path)
     identity.path.chmod(0o640)
-    with pytest.raises(TlsError, match="expected mode 0600, got 0640; run: chmod 600"):
+    with pytest.raises(TlsError, match=r"other users \(mode 0640\); run: chmod 600"):
         open_identity(tmp_path)
 
 
 def test_a_damaged_certificate_is_refused_with_a_way_out(tmp_path: Path) -> None:
     identity = open_identity(tmp_path)
     identity.path.write_bytes(identity.path.read_bytes()[:300])
-    with pytest.raises(TlsError, match="delete the file, a new one is made"):
+    with pytest.raises(TlsError, match="delete it, and the node creates a new one"):
         open_identity(tmp_path)
 
 
@@ -47,7 +47,7 @@ def test_a_key_of_another_certificate_is_refused(tmp_path: Path) -> None:
     marker = "-----END PRIVATE KEY-----\n"
     key = other.path.read_text().partition(marker)[0] + marker
     mine.path.write_text(key + mine.path.read_text().partition(marker)[2])
-    with pytest.raises(TlsError, match="expected a matching key and certificate"):
+    with pytest.raises(TlsError, match="no matching TLS key and certificate"):
         server_context(open_identity(tmp_path / "a"))
 
 
