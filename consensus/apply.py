@@ -358,7 +358,7 @@ _EFFECTS: Mapping[Kind, _Effect] = MappingProxyType(
 )
 
 
-class _Nothing:
+class _EmptyState:
     """The empty state before block 0."""
 
     def get(self, bucket: Bucket, key: bytes, /) -> None:
@@ -371,7 +371,7 @@ def genesis_block(genesis: Genesis) -> tuple[Block, Delta]:
     The initial roles apply from height 1. Block 0 has no proof of work and no producer signature, and its
     ``previous`` field is the network id.
     """
-    state = State(_Nothing())
+    state = State(_EmptyState())
     state.put_network(genesis.network_id)
     if genesis.version != FIRST_VERSION:
         state.put_schedule(Schedule(version=genesis.version, following=genesis.version))

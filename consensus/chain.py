@@ -199,7 +199,7 @@ class BlockTree:
     def _attach(
         self, block_hash: bytes, previous: bytes, *, height: int, time_ms: int, bits: int, producer: bytes
     ) -> HeaderNode:
-        parent = self.nodes.get(previous) or self._bring_back(previous)
+        parent = self.nodes.get(previous) or self._reload_from(previous)
         sibling = parent.newest_child
         node = HeaderNode(
             block_hash=block_hash,
@@ -207,7 +207,7 @@ class BlockTree:
             if sibling is None
             else sibling.height,  # siblings share one int object, to save memory
             time_ms=time_ms,
-            producer=self._shared(producer),
+            producer=self._intern_producer(producer),
             chainwork=parent.chainwork + _work(bits),
             parent=parent,
         )
@@ -252,11 +252,11 @@ class BlockTree:
         first = min([self.tip.height - keep, *wanted])
         if past is None or first <= self.active.first:
             return ()
-        gone = [node for node, height in fork_of.items() if height < first]
+        dropped = [node for node, height in fork_of.items() if height < first]
         bottom = self.active[first]
         bottom.parent, bottom.older_sibling = past_node(past, first - 1), None
         old = self.active.recent[: first - self.active.first]
-        for node in (*gone, *old):
+        for node in (*dropped, *old):
             del self.nodes[node.hash]
             node.newest_child = node.older_sibling = (
                 None  # else a reference to it keeps its descendants alive
@@ -266,10 +266,10 @@ class BlockTree:
                 node.parent = PastNode(past, height=node.height - 1, block_hash=node.parent.hash)
         del self.active.recent[: len(old)]
         self.active.first = first
-        self._candidates.difference_update(gone)
-        return tuple(node.hash for node in gone)
+        self._candidates.difference_update(dropped)
+        return tuple(node.hash for node in dropped)
 
-    def _bring_back(self, block_hash: bytes) -> HeaderNode:
+    def _reload_from(self, block_hash: bytes) -> HeaderNode:
         """Load the active chain back into memory down to this block, because a branch forks off there.
 
         Raises:
@@ -286,7 +286,7 @@ class BlockTree:
         self.active.first = fork.height
         return line[0]
 
-    def _shared(self, producer: bytes) -> bytes:
+    def _intern_producer(self, producer: bytes) -> bytes:
         """Intern a producer's key, so that all its headers share one bytes object."""
         if len(self._producers) >= PRODUCERS_SHARED_MAX:
             self._producers.clear()
@@ -347,7 +347,7 @@ class BlockTree:
 
         Headers in ``keep`` and their ancestors are never dropped. Returns the hashes of the dropped headers.
         """
-        gone: dict[HeaderNode, None] = {}
+        dropped: dict[HeaderNode, None] = {}
         for node in sorted(self.nodes.values(), key=lambda item: -item.height):
             if (
                 node.parent is None
@@ -356,20 +356,20 @@ class BlockTree:
                 or node.chainwork >= below
                 or node.hash in keep
                 or node is self.best_header
-                or any(child not in gone for child in node.children())
+                or any(child not in dropped for child in node.children())
             ):
                 continue
-            gone[node] = None
-        for node in gone:
+            dropped[node] = None
+        for node in dropped:
             del self.nodes[node.hash]
-        for parent in {node.parent for node in gone if node.parent is not None}:
-            self._relink(parent, gone)
-        return tuple(node.hash for node in gone)
+        for parent in {node.parent for node in dropped if node.parent is not None}:
+            self._relink(parent, dropped)
+        return tuple(node.hash for node in dropped)
 
     @staticmethod
-    def _relink(parent: HeaderNode, gone: Collection[HeaderNode]) -> None:
+    def _relink(parent: HeaderNode, dropped: Collection[HeaderNode]) -> None:
         """Remove the dropped children from a parent's linked list in one pass, since there may be many."""
-        stay = [child for child in parent.children() if child not in gone]
+        stay = [child for child in parent.children() if child not in dropped]
         parent.newest_child = None
         for child in stay:
             child.older_sibling = parent.newest_child
@@ -445,7 +445,7 @@ class BlockTree:
         block, the candidates that :meth:`best_candidate` discarded are restored, including the old tip.
         """
         if node.height < self.active.first:
-            node = self._bring_back(node.hash)
+            node = self._reload_from(node.hash)
         plan = self.plan(node)
         steps_down = node.chainwork < self.tip.chainwork
         del self.active.recent[plan.fork.height + 1 - self.active.first :]
@@ -485,12 +485,12 @@ class BlockTree:
 
     def after(self, node: HeaderNode, *, limit: int, stop: bytes = b"") -> tuple[HeaderNode, ...]:
         """Return up to ``limit`` active blocks after ``node``, ending early with the block whose hash is ``stop``."""
-        found = []
+        blocks = []
         for item in self.active[node.height + 1 : node.height + 1 + limit]:
-            found.append(item)
+            blocks.append(item)
             if item.hash == stop:
                 break
-        return tuple(found)
+        return tuple(blocks)
 
     def chain_tips(self) -> tuple[HeaderNode, ...]:
         """Return every header without children, most work first."""

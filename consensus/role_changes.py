@@ -66,8 +66,8 @@ class RoleChanges:
                 "duplicate-approval", expected="one approval of each administrator", got="a second one"
             )
         # Approvals of former administrators no longer count: dropping them keeps the list below the quorum.
-        standing = set(self.parent.administrators())
-        approvals = tuple(key for key in entry.approvals if key in standing)
+        administrators = set(self.parent.administrators())
+        approvals = tuple(key for key in entry.approvals if key in administrators)
         entry = replace(entry, approvals=(*approvals, statement.author))
         self._settle(payload.proposal, entry, RoleProposal.decode(entry.payload))
 

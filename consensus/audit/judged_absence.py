@@ -57,7 +57,7 @@ def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = Non
     """Verify a proof of absence, for ``pixel_hash`` if given. A bad proof gives FAILED, not an exception."""
     anchor, seen = file.anchor, own.seen
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
-    verdict = walk_layers(_Walk(file, replace(own, headers=headers), pixel_hash), _LAYERS)
+    verdict = walk_layers(_AbsenceChecks(file, replace(own, headers=headers), pixel_hash), _LAYERS)
     failure = verdict.failure
     voucher = None if failure is not None else voucher_of(file, own, headers)
     until = f"up to block {anchor.height}"
@@ -86,7 +86,7 @@ def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = Non
     )
 
 
-class _Walk:
+class _AbsenceChecks:
     """The checks of one proof of absence. Each returns a status and a detail, or raises ConsensusError."""
 
     def __init__(self, file: AbsenceFile, own: Own, pixel_hash: bytes | None) -> None:
@@ -146,10 +146,10 @@ class _Walk:
         return Status.PASSED, f"{self.file.proof.records} records, none with these pixels"
 
 
-_LAYERS: Final[tuple[tuple[str, Callable[[_Walk], Row]], ...]] = (
-    ("pixels", _Walk.check_pixels),
-    ("header", _Walk.check_header),
-    ("work", _Walk.check_work),
-    ("chain", _Walk.check_chain),
-    ("record index", _Walk.check_index),
+_LAYERS: Final[tuple[tuple[str, Callable[[_AbsenceChecks], Row]], ...]] = (
+    ("pixels", _AbsenceChecks.check_pixels),
+    ("header", _AbsenceChecks.check_header),
+    ("work", _AbsenceChecks.check_work),
+    ("chain", _AbsenceChecks.check_chain),
+    ("record index", _AbsenceChecks.check_index),
 )

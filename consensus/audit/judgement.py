@@ -155,7 +155,7 @@ def judge(
     gaps = () if search is None else search.gaps(own.network_id)
     if not judged:
         return not_found(search, gaps)
-    counting = _counting(judged)
+    counting = _best_claims(judged)
     primary = deciding(counting)
     if primary.result is Result.VERIFIED:
         own_file = (claim for claim in counting if claim.is_of_the_file and claim.result is Result.VERIFIED)
@@ -261,7 +261,7 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
     reasons = reasons_of(story)
     result = result_of(reasons)
     if voucher is None:
-        result, reasons = Result.UNVOUCHED, (*reasons, _unvouched(evidence, own))
+        result, reasons = Result.UNVOUCHED, (*reasons, _no_anchor_reason(evidence, own))
     elif links_vouch(evidence, own):
         seen = newest_link(evidence, own)
     return JudgedClaim(
@@ -307,7 +307,7 @@ def newest_link(evidence: Anchored, own: Own) -> SeenLink:
     return own.seen.accept(genesis, evidence.links)
 
 
-def _unvouched(evidence: Evidence, own: Own) -> Reason:
+def _no_anchor_reason(evidence: Evidence, own: Own) -> Reason:
     """Explain why no trust anchor covers the evidence, and what the user can do about it."""
     why = "no checkpoint covers the proof's newest block, and you have no block headers to compare it with"
     remedy = "ask a node for a newer proof, or get block headers with `facechain headers sync`"
@@ -325,7 +325,7 @@ def _unvouched(evidence: Evidence, own: Own) -> Reason:
     return Reason(cause=Cause.UNVOUCHED, severity=Severity.CAUTION, text=why, remedy=remedy)
 
 
-def _counting(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
+def _best_claims(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
     """Return the best registrations, oldest first: those with a trust anchor, else the valid ones, else all."""
     sound = [claim for claim in claims if claim.voucher is not None]
     found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims

@@ -25,12 +25,12 @@ _ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces an
 _PUNCTUATION: Final = frozenset(" -.,&'()+/")
 _KEY: Final = re.compile(r"(?=.*\d)[0-9a-fA-F]{8,}|[\W\d_]*")
 
-_SMALL: Final = str.maketrans(
+_LOWERCASE_LOOKALIKES: Final = str.maketrans(
     "\u0430\u0435\u043e\u0440\u0441\u0443\u0445\u0456\u0458\u0455\u04bb\u0501\u051b\u051d\u03b1\u03bf\u03bd\u03c1\u03c5\u03ba\u03b9\u03c7\u03b3i10",
     "aeopcyxljshdqwaovpukl" + "xyllo",
 )
 """Maps lowercase Cyrillic and Greek letters, and digits, to the Latin letters that they resemble."""
-_CAPITALS: Final = str.maketrans(
+_UPPERCASE_LOOKALIKES: Final = str.maketrans(
     "\u0410\u0412\u0415\u041a\u041c\u041d\u041e\u0420\u0421\u0422\u0423\u0425\u0406\u0408\u0405\u0391\u0392\u0395\u0396\u0397\u0399\u039a\u039c\u039d\u039f\u03a1\u03a4\u03a5\u03a710",
     "ABEKMHOPCTYXIJSABEZHIKMNOPTYXIO",
 )
@@ -56,8 +56,8 @@ def name_in(proposal: RoleProposal) -> str | None:
 
 def alike(name: str, others: Iterable[str]) -> str | None:
     """Return the first of ``others`` that a reader could mistake for ``name``, or None."""
-    shapes = _shapes(name)
-    return next((other for other in others if shapes & _shapes(other)), None)
+    skeletons = _skeletons(name)
+    return next((other for other in others if skeletons & _skeletons(other)), None)
 
 
 def _is_allowed(name: str) -> bool:
@@ -69,8 +69,8 @@ def _is_allowed(name: str) -> bool:
     )
 
 
-def _shapes(name: str) -> frozenset[str]:
+def _skeletons(name: str) -> frozenset[str]:
     """Return a name's lowercase and uppercase skeletons: lookalikes unified, accents and punctuation removed."""
     plain = "".join(letter for letter in unicodedata.normalize("NFKD", name) if letter.isalnum())
-    small = plain.lower().translate(_SMALL).replace("rn", "m").replace("vv", "w")
-    return frozenset({small, plain.upper().translate(_CAPITALS)})
+    small = plain.lower().translate(_LOWERCASE_LOOKALIKES).replace("rn", "m").replace("vv", "w")
+    return frozenset({small, plain.upper().translate(_UPPERCASE_LOOKALIKES)})

@@ -124,16 +124,16 @@ def verify_evidence(
     used, and the chain check says so. If ``headers`` is given, the evidence's newest block must be on that
     light client's best chain. Bad evidence gives a failed check, not an exception.
     """
-    return walk_layers(_Walk(evidence, network_id, subject or Subject(), headers, seen), _LAYERS)
+    return walk_layers(_EvidenceChecks(evidence, network_id, subject or Subject(), headers, seen), _LAYERS)
 
 
 Row = tuple[Status, str]
 """The return value of one check: its status and a description."""
 
-_Subject = TypeVar("_Subject")
+_Checks = TypeVar("_Checks")
 
 
-def walk_layers(walk: _Subject, checks: Sequence[tuple[str, Callable[[_Subject], Row]]]) -> Verdict:
+def walk_layers(walk: _Checks, checks: Sequence[tuple[str, Callable[[_Checks], Row]]]) -> Verdict:
     """Run the named checks in order. After one returns FAILED or raises ConsensusError, skip the rest."""
     layers = []
     failed = False
@@ -150,7 +150,7 @@ def walk_layers(walk: _Subject, checks: Sequence[tuple[str, Callable[[_Subject],
     return Verdict(layers=tuple(layers))
 
 
-class _Walk:
+class _EvidenceChecks:
     """The checks of one image's evidence. Each returns a status and a detail, or raises ConsensusError."""
 
     def __init__(
@@ -304,10 +304,10 @@ class _Walk:
         checkpoint = self._checkpoint()
         above = anchor.height - self.block.height + 1
         named = "no trusted network given" if self.trusted is None else "the trusted network"
-        vouched = "no checkpoint" if checkpoint is None else f"checkpoint at height {checkpoint[0]}"
+        finality = "no checkpoint" if checkpoint is None else f"checkpoint at height {checkpoint[0]}"
         if self.evidence.links:
-            vouched = f"signed by administrators, checkpoints from the genesis: {len(self.evidence.links)}"
-        tip = f"confirmations {above}, tip {anchor.height} {anchor.hash.hex()}, {vouched}"
+            finality = f"signed by administrators, checkpoints from the genesis: {len(self.evidence.links)}"
+        tip = f"confirmations {above}, tip {anchor.height} {anchor.hash.hex()}, {finality}"
         if self.headers is not None:
             tip += f", confirmations of that tip in your headers: {confirm(self.headers, genesis, anchor)}"
         return Status.PASSED, f"{tip}; network {genesis.network_id.hex()} ({named})"
@@ -369,18 +369,18 @@ class _Walk:
             self.evidence.record.index,
             self.evidence.sub_roots,
         )
-        told = {
+        shown = {
             proof.statement.author
             for proof in self.evidence.statements
             if isinstance(payload := proof.statement.decode_payload(), Retract)
             and (payload.target, payload.record) == (batch, index)
         }
         withdrawn = check_count(roots, withdrawn_key(batch, index), counts.withdrawn)
-        if len(told) < min(withdrawn, RETRACTIONS_TOLD):
+        if len(shown) < min(withdrawn, RETRACTIONS_TOLD):
             raise ProofError(
                 "withdrawals of the image",
                 expected=f"those of {withdrawn} keys",
-                got=f"those of {len(told)}",
+                got=f"those of {len(shown)}",
             )
         check_count(roots, attested_key(batch, index, self.record().pixel_hash), counts.attested)
 
@@ -417,18 +417,18 @@ class _Walk:
         return check_role_entry(self.evidence.sub_roots, role, key, proof)
 
 
-_LAYERS: Final[tuple[tuple[str, Callable[[_Walk], Row]], ...]] = (
-    ("file bytes", _Walk.check_file),
-    ("pixels", _Walk.check_pixels),
-    ("record", _Walk.check_record),
-    ("batch root", _Walk.check_batch_root),
-    ("signature", _Walk.check_signature),
-    ("authority", _Walk.check_authority),
-    ("body root", _Walk.check_body),
-    ("header", _Walk.check_header),
-    ("work", _Walk.check_work),
-    ("chain", _Walk.check_chain),
-    ("provenance", _Walk.check_provenance),
+_LAYERS: Final[tuple[tuple[str, Callable[[_EvidenceChecks], Row]], ...]] = (
+    ("file bytes", _EvidenceChecks.check_file),
+    ("pixels", _EvidenceChecks.check_pixels),
+    ("record", _EvidenceChecks.check_record),
+    ("batch root", _EvidenceChecks.check_batch_root),
+    ("signature", _EvidenceChecks.check_signature),
+    ("authority", _EvidenceChecks.check_authority),
+    ("body root", _EvidenceChecks.check_body),
+    ("header", _EvidenceChecks.check_header),
+    ("work", _EvidenceChecks.check_work),
+    ("chain", _EvidenceChecks.check_chain),
+    ("provenance", _EvidenceChecks.check_provenance),
 )
 
 LAYERS: Final = tuple(name for name, _ in _LAYERS)

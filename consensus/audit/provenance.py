@@ -134,8 +134,8 @@ def tell_story(evidence: Evidence) -> Story:
         raise ValueError("evidence: expected one that was verified, got one about no batch")
     entry = None if evidence.batch_entry.value is None else StageEntry.decode(evidence.batch_entry.value)
     attesting = tuple(dict.fromkeys(_attestations(evidence)))
-    told = (*_others(evidence), *evidence.later)
-    batch_retractions = retractions_of(told, statement.id)
+    related = (*_related_statements(evidence), *evidence.later)
+    batch_retractions = retractions_of(related, statement.id)
     retracted = 0 if entry is None else entry.retracted_height
     if batch_retractions and not retracted:
         retracted = evidence.anchor.height + 1
@@ -159,10 +159,10 @@ def tell_story(evidence: Evidence) -> Story:
         confirmations=evidence.anchor.height - block.height + 1,
         checkpoint_height=_checkpoint_height(evidence),
         stages=stage_facts(
-            told, (header.batch.model, header.batch.clustering, header.batch.filter), header.batch.model
+            related, (header.batch.model, header.batch.clustering, header.batch.filter), header.batch.model
         ),
         retracted_height=retracted,
-        record_retractions=retractions_of(told, statement.id, evidence.record.index),
+        record_retractions=retractions_of(related, statement.id, evidence.record.index),
         disputed_since=_disputed_since(evidence),
         attestations=tuple(author for author in attesting if author != header.author),
         attested_by_own_author=header.author in attesting,
@@ -176,7 +176,7 @@ def tell_story(evidence: Evidence) -> Story:
 def _erasure_requests(evidence: Evidence) -> tuple[bytes, ...]:
     batch = evidence.batch.statement.id
     about = {Erasure(batch=batch), Erasure(batch=batch, record=evidence.record.index)}
-    found = (item for item in _others(evidence) if item.kind is Kind.CANCEL)
+    found = (item for item in _related_statements(evidence) if item.kind is Kind.CANCEL)
     return tuple(item.author for item in found if Erasure.read(item.decode_payload()) in about)
 
 
@@ -202,9 +202,9 @@ def _author_name(evidence: Evidence, quorum: int) -> str | None:
     """Return the author's name from the newest proposal that granted it a role with ``quorum`` approvals."""
     entries = (RoleEntry.decode(proof.value) for proof in evidence.author_roles if proof.value is not None)
     opened = {start for entry in entries for start, _ in entry.intervals}
-    said = [(evidence.blocks[proof.block].sealed.height, proof.statement) for proof in evidence.statements]
+    placed = [(evidence.blocks[proof.block].sealed.height, proof.statement) for proof in evidence.statements]
     found: list[tuple[int, str]] = []
-    for height, statement in said:
+    for height, statement in placed:
         payload = statement.decode_payload()
         name = name_in(payload) if isinstance(payload, RoleProposal) else None
         if (
@@ -214,11 +214,11 @@ def _author_name(evidence: Evidence, quorum: int) -> str | None:
         ):
             continue
         approved = [
-            (at, item) for at, item in said if item.decode_payload() == RoleApproval(proposal=statement.id)
+            (at, item) for at, item in placed if item.decode_payload() == RoleApproval(proposal=statement.id)
         ]
         since = max((height, *(at for at, _ in approved))) + 1
-        voices = {statement.author, *(item.author for _, item in approved)}
-        if since in opened and len(voices) >= quorum:
+        approvers = {statement.author, *(item.author for _, item in approved)}
+        if since in opened and len(approvers) >= quorum:
             found.append((since, name))
     return max(found)[1] if found else None
 
@@ -235,7 +235,7 @@ def _checkpoint_height(evidence: Evidence) -> int | None:
     return None if value is None else read_checkpoint(value)[0]
 
 
-def _others(evidence: Evidence) -> Iterator[Statement]:
+def _related_statements(evidence: Evidence) -> Iterator[Statement]:
     return (proof.statement for proof in evidence.statements)
 
 
@@ -246,22 +246,22 @@ def stage_facts(
 
     A node could include any stage of the chain in ``statements``, so unrelated stages are ignored.
     """
-    told: dict[bytes, tuple[bytes, Stage]] = {}
+    related: dict[bytes, tuple[bytes, Stage]] = {}
     for statement in statements:
         payload = statement.decode_payload()
         if isinstance(payload, Stage):
-            told[statement.id] = (statement.author, payload)
-    belonging = set(named) - {ABSENT}
-    waiting = list(belonging)
+            related[statement.id] = (statement.author, payload)
+    ancestry = set(named) - {ABSENT}
+    waiting = list(ancestry)
     while waiting:
-        fact = told.get(waiting.pop())
-        found = set() if fact is None else set(fact[1].inputs) - belonging
-        belonging |= found
+        fact = related.get(waiting.pop())
+        found = set() if fact is None else set(fact[1].inputs) - ancestry
+        ancestry |= found
         waiting += found
     return tuple(
         StageFact(id=identity, author=author, stage=stage, retractions=retractions_of(statements, identity))
-        for identity, (author, stage) in told.items()
-        if identity in belonging or (stage.stage_type in MEASUREMENTS and model in stage.inputs)
+        for identity, (author, stage) in related.items()
+        if identity in ancestry or (stage.stage_type in MEASUREMENTS and model in stage.inputs)
     )
 
 
@@ -281,7 +281,7 @@ def retractions_of(
 def _attestations(evidence: Evidence) -> Iterator[bytes]:
     record = Record.decode(evidence.record.record)
     about = (evidence.batch.statement.id, evidence.record.index, record.pixel_hash)
-    for statement in _others(evidence):
+    for statement in _related_statements(evidence):
         payload = statement.decode_payload()
         if isinstance(payload, Attestation) and about == (payload.batch, payload.record, payload.pixel_hash):
             yield statement.author

@@ -123,7 +123,7 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
     )
-    whole = _whole(told, Cause.BATCH_WITHDRAWN, "its batch")
+    whole = _statement_withdrawals(told, Cause.BATCH_WITHDRAWN, "its batch")
     return (*image, *whole, *_stage_reasons(told.stages), *_disputed(told))
 
 
@@ -132,10 +132,10 @@ def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:
         cause = _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, ""))[0]
-    return (*_whole(told, cause, "it"), *_stage_reasons(told.stages), *_disputed(told))
+    return (*_statement_withdrawals(told, cause, "it"), *_stage_reasons(told.stages), *_disputed(told))
 
 
-def _whole(told: RevocationSource, cause: Cause, what: str) -> Iterator[Reason]:
+def _statement_withdrawals(told: RevocationSource, cause: Cause, what: str) -> Iterator[Reason]:
     for by in told.batch_retractions:
         yield _withdrawn(cause, what, *by, told.author)
     if told.retracted_height and not told.batch_retractions:

@@ -85,7 +85,7 @@ def unpack(
         quick = _unpack_quickly(data, max_items, max_depth)
         if quick is not None:
             return quick
-    reader = _Reader(data, max_items)
+    reader = _StrictDecoder(data, max_items)
     value = reader.value(max_depth)
     if reader.position != len(data):
         raise DecodeError(
@@ -98,7 +98,7 @@ _PLAIN = frozenset((int, bytes, bool, str, type(None)))
 
 
 def _unpack_quickly(data: bytes, max_items: int, max_depth: int) -> Value:
-    """Decode a small input with the msgpack library. Return None if in doubt, so that `_Reader` decides.
+    """Decode a small input with the msgpack library. Return None if in doubt, so that `_StrictDecoder` decides.
 
     The library always encodes the shortest form, so a value that re-encodes to the same bytes was canonical.
     """
@@ -141,7 +141,7 @@ _TEXTS = {0xD9: (1, 32), 0xDA: (2, 1 << 8), 0xDB: (4, 1 << 16)}
 _ARRAYS = {0xDC: (2, 16), 0xDD: (4, 1 << 16)}
 
 
-class _Reader:
+class _StrictDecoder:
     """A strict MessagePack decoder that accepts only the shortest encoding of each value."""
 
     __slots__ = ("data", "max_items", "position", "values_left")

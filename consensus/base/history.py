@@ -27,10 +27,10 @@ def node_key(level: int, index: int) -> bytes:
 
 
 def _node(nodes: Nodes, level: int, index: int) -> bytes:
-    found = nodes.get(node_key(level, index))
-    if found is None:
+    node = nodes.get(node_key(level, index))
+    if node is None:
         raise MissingNode(f"history node: expected level {level}, index {index} to be stored, got nothing")
-    return found
+    return node
 
 
 def _check_size(size: int) -> None:

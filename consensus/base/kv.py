@@ -187,13 +187,13 @@ class Overlay:
 
     def delta(self) -> Delta:
         """Return the keys whose values differ from the reader's, sorted by (bucket name, key)."""
-        found = []
+        changes = []
         for bucket, entries in sorted(self._changed.items()):
             for key in sorted(entries):
                 old, new = self._reader.get(bucket, key), entries[key]
                 if old != new:
-                    found.append(Change(bucket=bucket, key=key, old=old, new=new))
-        return Delta(changes=tuple(found))
+                    changes.append(Change(bucket=bucket, key=key, old=old, new=new))
+        return Delta(changes=tuple(changes))
 
 
 class BucketView:

@@ -100,7 +100,9 @@ def update(nodes: Nodes, changes: Mapping[bytes, bytes | None]) -> bytes:
             raise ValueError(f"sparse tree key: expected {HASH_BYTES} bytes, got {len(key)}")
     if not changes:
         return root(nodes)
-    batch = _Batch(nodes, {key: None if value is None else sha256(value) for key, value in changes.items()})
+    batch = _TreeUpdate(
+        nodes, {key: None if value is None else sha256(value) for key, value in changes.items()}
+    )
     result = batch.change(0, 0, 0, len(changes))
     if result.leaf is not None:
         nodes.put(node_key(0, 0), LEAF_PREFIX + result.leaf)
@@ -109,7 +111,7 @@ def update(nodes: Nodes, changes: Mapping[bytes, bytes | None]) -> bytes:
     return result.hash
 
 
-class _Batch:
+class _TreeUpdate:
     """Applies a set of changes, sorted by key, to the stored tree in one recursive pass."""
 
     def __init__(self, nodes: Nodes, value_hashes: Mapping[bytes, bytes | None]) -> None:

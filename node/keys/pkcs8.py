@@ -82,7 +82,7 @@ def _load(text: str, passphrase: bytes | None) -> object:
     try:
         return serialization.load_pem_private_key(pem_block(text).encode(), passphrase if encrypted else None)
     except (ValueError, TypeError) as error:
-        if encrypted and _decodes(text):
+        if encrypted and _is_intact(text):
             raise WrongPassphrase from error
         raise NotPkcs8("damaged or cut short") from error
     except Exception as error:  # the library has its own errors for unsupported keys
@@ -107,7 +107,7 @@ def pem_block(text: str) -> str:
     raise NotPkcs8("no private key in PEM form")
 
 
-def _decodes(text: str) -> bool:
+def _is_intact(text: str) -> bool:
     """Return whether the PEM block is intact: valid base64 of one DER sequence with the correct length."""
     lines = pem_block(text).split("\n")
     try:

@@ -85,14 +85,14 @@ def unseal(data: bytes, key: bytes) -> bytes:
     if not is_sealed(data):
         raise SealedFileInvalid(expected="an encrypted image", got="the file is not encrypted")
     if not data.startswith(_PREFIX):
-        found = int.from_bytes(data[len(MAGIC) : len(_PREFIX)], "big")
+        version = int.from_bytes(data[len(MAGIC) : len(_PREFIX)], "big")
         raise SealedFileInvalid(
-            expected=f"version {VERSION}", got=f"its format version {found} needs a newer release"
+            expected=f"version {VERSION}", got=f"its format version {version} needs a newer release"
         )
-    return b"".join(_opened(data, _cipher(key, data[len(_PREFIX) : _HEAD_BYTES])))
+    return b"".join(_decrypt_chunks(data, _cipher(key, data[len(_PREFIX) : _HEAD_BYTES])))
 
 
-def _opened(data: bytes, cipher: ChaCha20Poly1305) -> Iterator[bytes]:
+def _decrypt_chunks(data: bytes, cipher: ChaCha20Poly1305) -> Iterator[bytes]:
     starts = range(_HEAD_BYTES, max(len(data), _HEAD_BYTES + 1), CHUNK_BYTES + TAG_BYTES)
     for number, start in enumerate(starts):
         chunk = data[start : start + CHUNK_BYTES + TAG_BYTES]

@@ -61,10 +61,10 @@ class CompiledSearch(FirstWordSearch):
 
     def words(self, prefix: bytes) -> Sequence[int]:
         """Return the same SHA-256 midstate and header tail as `words_of`, computed by the faster compiled code."""
-        found, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
+        words, state = _PREFIX.unpack(prefix), _STATE(*INITIAL)
         for start in range(0, TAIL // 4, 16):
-            self._advance(state, _BLOCK(*found[start : start + 16]))
-        return *state, *found[TAIL // 4 :]
+            self._advance(state, _BLOCK(*words[start : start + 16]))
+        return *state, *words[TAIL // 4 :]
 
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
         state, tail = _STATE(*words[:8]), _TAIL(*words[8:])

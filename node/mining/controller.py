@@ -188,10 +188,10 @@ class MinerController:
         self._chain = chain
         self._search = search
         self._clock = clock
-        self._news = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._tip_hash: bytes | None = None
         self._statements_came = False
-        self._said_it_waits = False
+        self._logged_pause = False
         self._work_since = (b"", 0)
         """A tip's hash, and the time at which statements were first seen waiting for a block on top of it."""
         self.blocks_sealed = 0
@@ -199,12 +199,12 @@ class MinerController:
     def on_new_tip(self, tip_hash: bytes) -> None:
         """Notify the miner of a new tip, so that it abandons any search on top of another block."""
         self._tip_hash = tip_hash
-        self._news.set()
+        self._wakeup.set()
 
     def on_statements(self) -> None:
         """Notify the miner of new statements, so that it abandons an empty block in favour of one with them."""
         self._statements_came = True
-        self._news.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
         """Mine block after block until cancelled."""
@@ -213,19 +213,19 @@ class MinerController:
 
     async def mine_one(self) -> None:
         """Run one round of the mining loop. It may return without a block when the chain must be read again."""
-        self._news.clear()
+        self._wakeup.clear()
         self._tip_hash = None
         self._statements_came = False
         situation = await self._chain.mining_situation(self._key.public)
         if situation.is_clock_wrong:
-            await self._wait_for_news(CLOCK_SECONDS)
+            await self._wait_for_change(CLOCK_SECONDS)
             return
         if not situation.may_seal:
             await self._wait_for_authority(situation)
             return
-        self._said_it_waits = False
+        self._logged_pause = False
         if (seconds := self._seconds_to_start(situation)) > 0:
-            await self._wait_for_news(seconds)
+            await self._wait_for_change(seconds)
             return
         try:
             template = await self._chain.build_template(
@@ -233,13 +233,13 @@ class MinerController:
             )
         except ConsensusError as error:
             log.warning("cannot build block %d for mining: %s", situation.height, error.diagnostics())
-            await self._wait_for_news(TEMPLATE_SECONDS_MAX)
+            await self._wait_for_change(TEMPLATE_SECONDS_MAX)
             return
         if template.header.previous != situation.tip_hash:
             return
         # The waiting statements may all be invalid now. An empty block must still wait for the heartbeat.
         if not template.body.statements and self._seconds_to_heartbeat(situation) > 0:
-            await self._wait_for_news(self._seconds_to_heartbeat(situation))
+            await self._wait_for_change(self._seconds_to_heartbeat(situation))
             return
         begun_ms = self._clock.now_ms()
         nonce = await self._search_nonce(template, TEMPLATE_SECONDS_MAX)
@@ -247,10 +247,12 @@ class MinerController:
             return
         blocks = [self._seal(template, nonce)]
         if situation.is_alone:
-            blocks += await self._mine_on(template, blocks[0].sealed, begun_ms)
+            blocks += await self._mine_successors(template, blocks[0].sealed, begun_ms)
         await self._submit(blocks)
 
-    async def _mine_on(self, template: MiningTemplate, sealed: SealedHeader, begun_ms: int) -> list[Block]:
+    async def _mine_successors(
+        self, template: MiningTemplate, sealed: SealedHeader, begun_ms: int
+    ) -> list[Block]:
         """Mine further blocks on top of an unsubmitted one, while they are full and `TOGETHER_SECONDS` has not passed."""
         chain, blocks = cast("MiningLine", self._chain), list[Block]()
         while len(template.body.statements) == self._params.max_statements:
@@ -290,8 +292,8 @@ class MinerController:
         return max(0, max(due, situation.share_until_ms) - self._block_time_ms(situation)) / 1_000
 
     async def _wait_for_authority(self, situation: MiningSituation) -> None:
-        if not self._said_it_waits:
-            self._said_it_waits = True
+        if not self._logged_pause:
+            self._logged_pause = True
             log.warning(
                 "mining is paused: key %s may not sign block %d (it needs the role %s and must stay within "
                 "the producer share)",
@@ -299,14 +301,14 @@ class MinerController:
                 situation.height,
                 SEALING_ROLE.label,
             )
-        await self._wait_for_news(None)
+        await self._wait_for_change(None)
 
-    async def _wait_for_news(self, seconds: float | None) -> None:
+    async def _wait_for_change(self, seconds: float | None) -> None:
         """Wait for a new tip or new statements, for at most `seconds` (None: indefinitely)."""
-        waits: list[Coroutine[Any, Any, object]] = [self._news.wait()]
+        waits: list[Coroutine[Any, Any, object]] = [self._wakeup.wait()]
         if seconds is not None:
             waits.append(self._clock.sleep(seconds))
-        await _first(*waits)
+        await _wait_for_first(*waits)
 
     async def _search_nonce(self, template: MiningTemplate, seconds: float) -> int | None:
         """Search for a nonce. Return None if the template became outdated or `seconds` passed first."""
@@ -315,21 +317,23 @@ class MinerController:
             self._search.mine(header.midstate_prefix(), bits_to_target(header.bits))
         )
         try:
-            await _first(_outcome(search), self._clock.sleep(seconds), self._outdated(template))
+            await _wait_for_first(
+                _wait_until_done(search), self._clock.sleep(seconds), self._wait_until_outdated(template)
+            )
             return search.result() if search.done() else None
         finally:
             search.cancel()
             await asyncio.gather(search, return_exceptions=True)
 
-    async def _outdated(self, template: MiningTemplate) -> None:
+    async def _wait_until_outdated(self, template: MiningTemplate) -> None:
         """Wait until the tip changes, or until statements arrive while the template is empty."""
         while True:
             if self._tip_hash is not None and self._tip_hash != template.header.previous:
                 return
             if self._statements_came and not template.body.statements:
                 return
-            self._news.clear()
-            await self._news.wait()
+            self._wakeup.clear()
+            await self._wakeup.wait()
 
     async def _submit(self, blocks: Sequence[Block]) -> None:
         try:
@@ -341,7 +345,7 @@ class MinerController:
             first, last = blocks[0].header.height, blocks[-1].header.height
             which = f"our block {first}" if first == last else f"one of our blocks {first} to {last}"
             log.error("%s was refused: %s", which, error.diagnostics())  # noqa: TRY400
-            await self._wait_for_news(TEMPLATE_SECONDS_MAX)
+            await self._wait_for_change(TEMPLATE_SECONDS_MAX)
             return
         self.blocks_sealed += len(blocks)
         for block in blocks:
@@ -353,12 +357,12 @@ class MinerController:
             )
 
 
-async def _outcome(search: asyncio.Future[int]) -> None:
+async def _wait_until_done(search: asyncio.Future[int]) -> None:
     """Wait for the search to finish, without cancelling it or raising its error."""
     await asyncio.wait([search])
 
 
-async def _first(*waits: Awaitable[object]) -> None:
+async def _wait_for_first(*waits: Awaitable[object]) -> None:
     """Wait for the first of `waits` to finish, cancel the others, and re-raise its error if it failed."""
     tasks = [asyncio.ensure_future(item) for item in waits]
     try:

@@ -49,12 +49,12 @@ class FirstWordSearch(ABC):
         limit, end, nonce = target >> FIRST_WORD_BITS, start + count, start
         while nonce < end:
             high, low = divmod(nonce, WORD_SPACE)
-            room = min(end - nonce, WORD_SPACE - low)
-            offset = self.first(words, high, low, room, limit)
+            span = min(end - nonce, WORD_SPACE - low)
+            offset = self.first(words, high, low, span, limit)
             if offset < 0:
-                nonce += room
+                nonce += span
                 continue
-            group = min(self.group, room - offset)
+            group = min(self.group, span - offset)
             found = search(prefix, target, nonce + offset, group)
             if found is not None:
                 return found

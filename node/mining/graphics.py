@@ -41,10 +41,10 @@ class GraphicsSearch(FirstWordSearch):
 
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:
         for start in range(0, count, AT_ONCE):
-            room = min(AT_ONCE, count - start)
+            span = min(AT_ONCE, count - start)
             given = torch.tensor([*words, high, low + start, limit], dtype=torch.uint32, device=self._device)
             found = torch.full((1,), NOTHING.value, dtype=torch.int32, device=self._device)
-            _find[(triton.cdiv(room, LANES.value),)](given, room, found)
+            _find[(triton.cdiv(span, LANES.value),)](given, span, found)
             number = int(found.item())
             if number != NOTHING.value:
                 return start + number
@@ -53,7 +53,7 @@ class GraphicsSearch(FirstWordSearch):
 
 # Triton compiles the annotations of a kernel too, and accepts only its own types there.
 @triton.jit  # type: ignore[untyped-decorator]
-def _turned(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
+def _rotate_right(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
     """Rotate right."""
     return (word >> bits) | (word << (32 - bits))
 
@@ -87,11 +87,17 @@ def _find(words: tl.tensor, count: tl.tensor, found: tl.tensor) -> None:
     first = a
     for turn in tl.static_range(64):
         choice, majority = g ^ (e & (f ^ g)), (a & b) | (c & (a | b))
-        one = h + (_turned(e, 6) ^ _turned(e, 11) ^ _turned(e, 25)) + choice + w0 + CONSTANTS[turn]
-        two = (_turned(a, 2) ^ _turned(a, 13) ^ _turned(a, 22)) + majority
+        one = (
+            h
+            + (_rotate_right(e, 6) ^ _rotate_right(e, 11) ^ _rotate_right(e, 25))
+            + choice
+            + w0
+            + CONSTANTS[turn]
+        )
+        two = (_rotate_right(a, 2) ^ _rotate_right(a, 13) ^ _rotate_right(a, 22)) + majority
         a, b, c, d, e, f, g, h = one + two, a, b, c, d + one, e, f, g
-        small = _turned(w1, 7) ^ _turned(w1, 18) ^ (w1 >> 3)
-        large = _turned(w14, 17) ^ _turned(w14, 19) ^ (w14 >> 10)
+        small = _rotate_right(w1, 7) ^ _rotate_right(w1, 18) ^ (w1 >> 3)
+        large = _rotate_right(w14, 17) ^ _rotate_right(w14, 19) ^ (w14 >> 10)
         following = w0 + small + w9 + large
         w0, w1, w2, w3, w4, w5, w6, w7 = w1, w2, w3, w4, w5, w6, w7, w8
         w8, w9, w10, w11, w12, w13, w14, w15 = w9, w10, w11, w12, w13, w14, w15, following

@@ -248,13 +248,13 @@ class _Lanes:
         """Return a vector with the constant `word` in every lane."""
         return ir.Constant(self.kind, [word] * self.count)
 
-    def _turned(self, value: Value, bits: int) -> Value:
+    def _rotate_right(self, value: Value, bits: int) -> Value:
         """Rotate right."""
         return _intrinsic(self.builder, f"llvm.fshr.v{self.count}i32", value, value, self.constant(bits))
 
     def _mixed(self, value: Value, bits: tuple[int, int], last: Value) -> Value:
-        turned = self.builder.xor(self._turned(value, bits[0]), self._turned(value, bits[1]))
-        return self.builder.xor(turned, last)
+        rotated = self.builder.xor(self._rotate_right(value, bits[0]), self._rotate_right(value, bits[1]))
+        return self.builder.xor(rotated, last)
 
     def _scheduled(self, words: Sequence[Value]) -> Value:
         builder, far, near = self.builder, words[-15], words[-2]
@@ -274,8 +274,8 @@ class _Lanes:
             first = builder.add(
                 builder.add(h, builder.add(words[turn], self.constant(round_constant))), chosen
             )
-            first = builder.add(first, self._mixed(e, (6, 11), self._turned(e, 25)))
-            second = builder.add(self._mixed(a, (2, 13), self._turned(a, 22)), majority)
+            first = builder.add(first, self._mixed(e, (6, 11), self._rotate_right(e, 25)))
+            second = builder.add(self._mixed(a, (2, 13), self._rotate_right(a, 22)), majority)
             a, b, c, d, e, f, g, h = builder.add(first, second), a, b, c, builder.add(d, first), e, f, g
         return a, b, c, d, e, f, g, h
 

@@ -112,14 +112,14 @@ class Worker:
     def _work(self, job: Job) -> Job | None:
         """Search until a nonce is found or a new job arrives. Return the next job, or None if the pipe closed."""
         nonce, hashes, since = job.start, 0, time.monotonic_ns()
-        while not self._has_news():
+        while not self._has_new_job():
             count = min(self._chunk, NONCE_SPACE - nonce)
             begun = time.monotonic_ns()
             found = self.search(job.prefix, job.target, nonce, count)
             now = time.monotonic_ns()
             tried = count if found is None else found - nonce + 1
             hashes += tried
-            self._consider_code(now - begun)
+            self._compile_when_due(now - begun)
             nonce = (nonce + tried) % NONCE_SPACE
             if found is not None or now - since >= REPORT_SECONDS * 1e9:
                 at = nonce if found is None else found
@@ -138,7 +138,7 @@ class Worker:
             self._adapt(count, now - begun)
         return self._read()
 
-    def _consider_code(self, nanoseconds: int) -> None:
+    def _compile_when_due(self, nanoseconds: int) -> None:
         """Add to the total search time, and start compiling the backend in a thread once that is long enough."""
         self._searched_ns += nanoseconds
         if self._backend is not Backend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
@@ -150,7 +150,7 @@ class Worker:
         least, most = CHUNK_NONCES
         self._chunk = max(least, min(most, int(count * CHUNK_SECONDS * 1e9 / max(1, nanoseconds))))
 
-    def _has_news(self) -> bool:
+    def _has_new_job(self) -> bool:
         return bool(select.select([self._jobs], [], [], 0)[0])
 
     def _read(self) -> Job | None:

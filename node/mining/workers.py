@@ -68,7 +68,7 @@ class HashlibWorkers:
             raise ValueError(f"the number of mining workers must be 1 to {WORKERS_MAX}, not {count}")
         self._slots = [_Slot(index, count) for index in range(count)]
         self.backend = chosen(backend)
-        self._is_named = backend is not Backend.AUTO
+        self._is_explicit = backend is not Backend.AUTO
         self.backend_failure: str | None = None
         """The error message if an explicitly configured backend failed and the workers fell back to `hashlib`."""
         self._tasks: list[asyncio.Task[None]] = []
@@ -117,12 +117,12 @@ class HashlibWorkers:
         self._jobs += 1
         self._found = asyncio.get_running_loop().create_future()
         try:
-            self._give(Job(number=self._jobs, prefix=prefix, target=target, start=0))
+            self._set_job(Job(number=self._jobs, prefix=prefix, target=target, start=0))
             self._check_alive()
             return await self._found
         finally:
             self._found = None
-            self._give(STOP)
+            self._set_job(STOP)
 
     async def close(self) -> None:
         """Stop all worker processes. Idempotent."""
@@ -135,7 +135,7 @@ class HashlibWorkers:
                 await _end(slot.process)
                 slot.process = None
 
-    def _give(self, job: Job) -> None:
+    def _set_job(self, job: Job) -> None:
         self._job = job
         for slot in self._slots:
             self._send(slot)
@@ -170,8 +170,8 @@ class HashlibWorkers:
     def _on_failure(self, reason: bytes) -> None:
         cause = " ".join(reason.decode(errors="replace").split())
         message = f"the mining backend {self.backend} failed, so mining continues slowly in Python ({cause})"
-        log.log(logging.ERROR if self._is_named else logging.WARNING, "%s", message)
-        if self._is_named:
+        log.log(logging.ERROR if self._is_explicit else logging.WARNING, "%s", message)
+        if self._is_explicit:
             self.backend_failure = message
 
     def _on_report(self, slot: _Slot, report: Report) -> None:

@@ -34,7 +34,7 @@ def cut_body_chunk(
         start=start,
         statements=(),
     )
-    count = _fitting(statements, start, CHUNK_BYTES - len(encode(empty)))
+    count = _count_fitting(statements, start, CHUNK_BYTES - len(encode(empty)))
     return BodyChunk(
         block_hash=block_hash,
         leaves=empty.leaves,
@@ -47,10 +47,12 @@ def cut_body_chunk(
 def cut_statements(statements: Sequence[bytes]) -> Statements:
     """Return a message with as many of the leading `statements` as fit in one frame."""
     budget = CHUNK_BYTES - len(encode(Statements(statements=())))
-    return Statements(statements=tuple(statements[: min(_fitting(statements, 0, budget), MAX_INVENTORY)]))
+    return Statements(
+        statements=tuple(statements[: min(_count_fitting(statements, 0, budget), MAX_INVENTORY)])
+    )
 
 
-def _fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
+def _count_fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
     """Return how many items from index `start` fit in `budget_bytes`, assuming the longest length prefixes."""
     left = budget_bytes - _PREFIX_BYTES
     count = 0
@@ -64,20 +66,20 @@ def _fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int:
 
 def cut_files(asked: GetFiles, read: Callable[[bytes], bytes | None]) -> Files:
     """Build the reply to a request for image files. `read` returns a file by hash, or None if it is missing."""
-    found: list[bytes] = []
+    contents: list[bytes] = []
     names: list[bytes] = []
-    room = MAX_FILE_CHUNK_BYTES
+    free_bytes = MAX_FILE_CHUNK_BYTES
     for position, name in enumerate(asked.files):
         data = read(name)
         start = 0 if position else asked.start
         if data is None or start >= len(data):
             continue
-        room -= LENGTH_BYTES + len(data)
-        if not found and (start or room < 0):
+        free_bytes -= LENGTH_BYTES + len(data)
+        if not contents and (start or free_bytes < 0):
             part = data[start : start + MAX_FILE_CHUNK_BYTES]
             return Files(files=(name,), size=len(data), data=part)
-        if room < 0:
+        if free_bytes < 0:
             break
         names.append(name)
-        found.append(data)
-    return Files(files=tuple(names), size=0, data=join_objects(found))
+        contents.append(data)
+    return Files(files=tuple(names), size=0, data=join_objects(contents))

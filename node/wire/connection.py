@@ -83,15 +83,15 @@ class Connection:
         self._waited_before_ping = 0.0
         self._listens_since: float | None = None
         self._last_wait_seconds = 0.0
-        self._heard_frames = 0
-        self._work = asyncio.Event()
-        self._room = asyncio.Event()
+        self._received_frames = 0
+        self._writer_wakeup = asyncio.Event()
+        self._queue_changed = asyncio.Event()
         self._failure: WireError | None = None
         self._closing: asyncio.Task[None] | None = None
         self._ending: asyncio.Task[WireError] | None = None
         """The task that closes the connection after an idle timeout, kept so that it is not garbage collected."""
-        self._silence = Deadline(timeouts.idle_seconds, self._on_silence)
-        self._sending = Deadline(timeouts.send_seconds, self._on_stuck)
+        self._idle_deadline = Deadline(timeouts.idle_seconds, self._on_silence)
+        self._send_deadline = Deadline(timeouts.send_seconds, self._on_stuck)
         self._tasks = [
             asyncio.create_task(self._write(), name="wire writer"),
             asyncio.create_task(self._keep_alive(), name="wire ping"),
@@ -169,15 +169,15 @@ class Connection:
             self._check_open()
         frame = self.session.outgoing(message, time.monotonic())
         if self._is_full_for(frame):
-            await self._wait_for_room(frame)
+            await self._wait_for_space(frame)
         self._put(frame)
 
     async def drained(self) -> None:
         """Wait until the send queue is empty. Raises WireError if the connection has ended."""
         self._check_open()
         while self._queued_bytes:
-            self._room.clear()
-            await self._room.wait()
+            self._queue_changed.clear()
+            await self._queue_changed.wait()
             self._check_open()
 
     def offer(self, message: Message) -> bool:
@@ -197,17 +197,17 @@ class Connection:
     def _put(self, frame: bytes) -> None:
         self._queue.append(frame)
         self._queued_bytes += len(frame)
-        self._work.set()
+        self._writer_wakeup.set()
 
     def _is_full_for(self, frame: bytes) -> bool:
         return self._queued_bytes > 0 and self._queued_bytes + len(frame) > self._limits.send_queue_bytes
 
-    async def _wait_for_room(self, frame: bytes) -> None:
+    async def _wait_for_space(self, frame: bytes) -> None:
         try:
             async with asyncio.timeout(self._timeouts.send_seconds):
                 while self._is_full_for(frame):
-                    self._room.clear()
-                    await self._room.wait()
+                    self._queue_changed.clear()
+                    await self._queue_changed.wait()
                     self._check_open()
         except TimeoutError:
             raise self._fail(self._slow_reader()) from None
@@ -220,8 +220,8 @@ class Connection:
                 await self.send(Ping(nonce=secrets.randbits(64)))
         except WireError:
             return
-        heard, before = self._heard_frames, self._listened_seconds()
-        while self._heard_frames == heard and self._failure is None:
+        frames_before, before = self._received_frames, self._listened_seconds()
+        while self._received_frames == frames_before and self._failure is None:
             if self._listened_seconds() - before >= seconds:
                 text = f"the peer opened another connection and was silent on this one for {seconds:g} s"
                 self._fail(PeerTimeout(Reason.PING_TIMEOUT, text))
@@ -257,18 +257,18 @@ class Connection:
             await asyncio.sleep(0)
         self._check_open()
         self._listens_since = waiting_since = time.monotonic()
-        self._silence.begin()
+        self._idle_deadline.begin()
         try:
             received = await self._websocket.receive()
             self._last_wait_seconds = time.monotonic() - waiting_since
             self._waited_seconds += self._last_wait_seconds
-            self._heard_frames += 1
+            self._received_frames += 1
         finally:
-            self._silence.end()
+            self._idle_deadline.end()
             self._listens_since = None
         if received.type is WSMsgType.BINARY:
             return bytes(received.data)
-        raise await self._end(self._end_of(received))
+        raise await self._end(self._error_for(received))
 
     def _on_stuck(self) -> None:
         self._fail(self._slow_reader())
@@ -279,7 +279,7 @@ class Connection:
         silent = PeerTimeout(Reason.IDLE_TIMEOUT, f"the peer sent nothing for {idle_seconds:g} s")
         self._ending = asyncio.create_task(self._end(silent), name="wire silence")
 
-    def _end_of(self, received: aiohttp.WSMessage) -> WireError:
+    def _error_for(self, received: aiohttp.WSMessage) -> WireError:
         """Return the error for a WebSocket message that is not binary, such as text, an error or a close."""
         if received.type in {WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG}:
             return PeerFault(
@@ -308,11 +308,11 @@ class Connection:
         """Send queued frames until the connection closes and the queue is empty."""
         while self._queue or self._closing is None:
             if not self._queue:
-                self._work.clear()
-                await self._work.wait()
+                self._writer_wakeup.clear()
+                await self._writer_wakeup.wait()
                 continue
             frame = self._queue.popleft()
-            self._sending.begin()  # on timeout the socket is shut down, which aborts the send
+            self._send_deadline.begin()  # on timeout the socket is shut down, which aborts the send
             try:
                 await self._websocket.send_bytes(frame)
             except _SEND_ERRORS as error:
@@ -323,9 +323,9 @@ class Connection:
                 self._fail(ConnectionClosed(Reason.CONNECTION_LOST, f"the connection broke: {error}"))
                 return
             finally:
-                self._sending.end()
+                self._send_deadline.end()
             self._queued_bytes -= len(frame)
-            self._room.set()
+            self._queue_changed.set()
 
     async def _keep_alive(self) -> None:
         while True:
@@ -350,7 +350,7 @@ class Connection:
     def _fail(self, failure: WireError) -> WireError:
         """Record the failure and shut the socket down at once, which wakes up `receive` and all waiting senders."""
         self._failure = self._failure or failure.again()
-        self._room.set()
+        self._queue_changed.set()
         self._cut()
         return self._failure.again()
 
@@ -366,9 +366,9 @@ class Connection:
             by_peer = isinstance(failure, ConnectionClosed) and failure.by_peer
             if in_order and not by_peer and not self._websocket.closed:
                 self._queue.append(disconnect_frame(failure.reason, failure.message))
-            self._closing = asyncio.create_task(self._shut(in_order=in_order), name="wire close")
-            self._room.set()
-            self._work.set()
+            self._closing = asyncio.create_task(self._shut_down(in_order=in_order), name="wire close")
+            self._queue_changed.set()
+            self._writer_wakeup.set()
         try:
             await asyncio.shield(self._closing)
         except asyncio.CancelledError:
@@ -376,7 +376,7 @@ class Connection:
             raise
         return (self._failure or failure).again()
 
-    async def _shut(self, *, in_order: bool) -> None:
+    async def _shut_down(self, *, in_order: bool) -> None:
         writer, pinger = self._tasks
         pinger.cancel()
         try:
@@ -388,10 +388,10 @@ class Connection:
             pass  # the socket is shut down below
         finally:
             self._cut()
-            self._silence.close()
+            self._idle_deadline.close()
             writer.cancel()
             await asyncio.wait(self._tasks)
-            self._sending.close()
+            self._send_deadline.close()
             self._drop_queue()  # reference cycles keep this object alive until the next collection
             if self._release is not None:
                 await self._release()

@@ -28,7 +28,7 @@ class Deadline:
         """Start the countdown, or restart it if it is running."""
         self._due = self._loop.time() + self._seconds
         if self._timer is None:
-            self._timer = self._loop.call_at(self._due, self._look)
+            self._timer = self._loop.call_at(self._due, self._on_timer)
 
     def end(self) -> None:
         """Stop the countdown, leaving the timer in place for the next `begin`."""
@@ -41,12 +41,12 @@ class Deadline:
             self._timer.cancel()
             self._timer = None
 
-    def _look(self) -> None:
+    def _on_timer(self) -> None:
         self._timer = None
         if self._due is None:
             return
         if self._loop.time() < self._due:
-            self._timer = self._loop.call_at(self._due, self._look)
+            self._timer = self._loop.call_at(self._due, self._on_timer)
             return
         self._due = None
         self._on_due()

@@ -15,13 +15,13 @@ async def open_socket(host: str, port: int, *, backlog: int) -> socket.socket:
     Raises:
         OSError: the address is in use or does not belong to this machine.
     """
-    found = await asyncio.get_running_loop().getaddrinfo(
+    addresses = await asyncio.get_running_loop().getaddrinfo(
         host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
-    family, _, _, _, address = found[0]
-    both = str(address[0]) == ANY_IPV6 and socket.has_dualstack_ipv6()
+    family, _, _, _, address = addresses[0]
+    dual_stack = str(address[0]) == ANY_IPV6 and socket.has_dualstack_ipv6()
     listening = socket.create_server(
-        (str(address[0]), port), family=family, backlog=backlog, dualstack_ipv6=both
+        (str(address[0]), port), family=family, backlog=backlog, dualstack_ipv6=dual_stack
     )
     listening.settimeout(0)
     return listening

@@ -119,7 +119,7 @@ def _admit_all(_host: str) -> bool:
     return True
 
 
-def _no_room(_newcomer: Connection) -> bool:
+def _evict_nobody(_newcomer: Connection) -> bool:
     return False
 
 
@@ -147,7 +147,7 @@ class Listener:
         on_connection: OnConnection,
         on_refused: OnRefused | None = None,
         admits_host: Callable[[str], bool] = _admit_all,
-        make_room: Callable[[Connection], bool] = _no_room,
+        make_room: Callable[[Connection], bool] = _evict_nobody,
         limits: ConnectionLimits = DEFAULT_LIMITS,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
@@ -230,9 +230,9 @@ class Listener:
                     _log.warning("could not accept a peer connection, retrying: %s", error)
                     await asyncio.sleep(_ACCEPT_RETRY_SECONDS)
                     continue
-                self._take_in(accepted, str(address[0]), admissions, server, context)
+                self._start_admission(accepted, str(address[0]), admissions, server, context)
 
-    def _take_in(
+    def _start_admission(
         self,
         accepted: socket.socket,
         host: str,
@@ -300,7 +300,7 @@ class Listener:
             return web.Response(status=400)
         try:
             await websocket.prepare(request)
-            connection = await self._prove(websocket, pending.deadline, (remote[0], remote[1]))
+            connection = await self._authenticate(websocket, pending.deadline, (remote[0], remote[1]))
         except ConnectionError:  # the client has disconnected
             return web.Response(status=400)
         except HandshakeError as error:
@@ -314,7 +314,7 @@ class Listener:
         await self._serve(connection)
         return websocket
 
-    async def _prove(
+    async def _authenticate(
         self, websocket: web.WebSocketResponse, deadline: float, remote: tuple[str, int]
     ) -> Connection:
         machine = Handshake(
@@ -403,10 +403,10 @@ async def _shake_hands(
                 return await _exchange(websocket, machine)
         except TimeoutError:
             error = HandshakeTimeout(timeouts.handshake_seconds)
-            await _say(websocket, [disconnect_frame(error.reason, error.message)], timeouts)
+            await _send_final_frames(websocket, [disconnect_frame(error.reason, error.message)], timeouts)
             raise error from None
     except HandshakeError:
-        await _say(websocket, machine.frames_to_send(), timeouts)
+        await _send_final_frames(websocket, machine.frames_to_send(), timeouts)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeouts.close_seconds):
                 await websocket.close()
@@ -432,7 +432,7 @@ async def _exchange(websocket: WebSocket, machine: Handshake) -> HandshakeResult
                 return event.result
 
 
-async def _say(websocket: WebSocket, frames: list[bytes], timeouts: Timeouts) -> None:
+async def _send_final_frames(websocket: WebSocket, frames: list[bytes], timeouts: Timeouts) -> None:
     """Try to send the final frames to a peer that is being refused, ignoring any connection error."""
     with contextlib.suppress(ConnectionError, aiohttp.ClientError, TimeoutError):
         async with asyncio.timeout(timeouts.close_seconds):
