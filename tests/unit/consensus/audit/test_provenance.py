@@ -12,7 +12,7 @@ from facechain.consensus.kinds import Role, StageType
 from facechain.consensus.payloads import Attestation, Retract, Stage
 from facechain.consensus.records import Record
 from facechain.consensus.statement import ABSENT
-from facechain.node.proofs.evidence import _Collector, build_evidence
+from facechain.node.proofs.evidence import _EvidenceCollector, build_evidence
 from support.chain import ADMIN, PRODUCER, SUBMITTER, make_stage
 from support.registry import Registered, make_png, register
 from support.statements import revoke
@@ -109,7 +109,7 @@ def test_stages_of_other_models_are_passed_over() -> None:
     about = builder.statement(PRODUCER, make_stage(StageType.PRIVACY, training, name="this model's privacy"))
     registered.mine([measured, data, about])
     with registered.chain.snapshot() as chain:
-        collector = _Collector(chain, chain.reader, registered.builder.tip.sealed)
+        collector = _EvidenceCollector(chain, chain.reader, registered.builder.tip.sealed)
         (place,) = chain.claims_of_pixels(pixels_of(registered), limit=9)
         good = collector.collect(place)
         added = []
