@@ -70,4 +70,4 @@ def test_chain_that_is_too_short_is_a_usage_error(
     height: list[str], node: ApiThread, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["checkpoint", "create", *height, "--key", "alice"]) == 3
-    assert "height: expected" in capsys.readouterr().err
+    assert "the node's tip is at height" in capsys.readouterr().err
