@@ -78,8 +78,8 @@ def read_bare(data: bytes) -> BareImage:
         if next(frames, None) is not None:
             raise ImageRejected(
                 "image-format",
-                expected="one still image",
-                got="several frames or pages; save each as a file of its own",
+                expected="one still image (save each as a file of its own)",
+                got="made of several frames or pages",
             )
         header = open_checked(data)
     notes: tuple[str, ...] = ()

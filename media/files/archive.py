@@ -57,7 +57,9 @@ class ArchiveUnreadable(ConsensusError):
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
         """Create the error. `code` is ``archive-size`` (too many members), ``archive-bomb`` or ``archive-damaged``."""
-        super().__init__(code, f"expected {expected}, got {got}")
+        damaged = f"the zip data is damaged or unsupported ({got})"
+        unsafe = f"the archive exceeds a safety limit: it must have {expected}, but has {got}"
+        super().__init__(code, damaged if code == "archive-damaged" else unsafe)
         self.expected = expected
         self.got = got
 

@@ -25,12 +25,14 @@ def read_file(path: str, max_bytes: int) -> bytes:
     """Read a file by path, like `read_bounded` but three times as fast for small files. May raise OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        room = min(os.fstat(descriptor).st_size, max_bytes) + 1
-        data = os.read(descriptor, room)
-        if len(data) == room - 1 > 0:
+        wanted_bytes = min(os.fstat(descriptor).st_size, max_bytes) + 1
+        data = os.read(descriptor, wanted_bytes)
+        if len(data) == wanted_bytes - 1 > 0:
             return data
         # Network file systems may return short reads, and some files do not report their size.
-        while len(data) <= max_bytes and (more := os.read(descriptor, max(PIECE_BYTES, room - len(data)))):
+        while len(data) <= max_bytes and (
+            more := os.read(descriptor, max(PIECE_BYTES, wanted_bytes - len(data)))
+        ):
             data += more
         return data
     finally:

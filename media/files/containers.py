@@ -40,7 +40,7 @@ def open_container(
     read. For `skip` and `follow_links`, see `FolderSource`.
     """
     with ExitStack() as stack:
-        opener = _Opener(path, stack, keep_broken=keep_broken, error=error)
+        opener = _ArchiveOpener(path, stack, keep_broken=keep_broken, error=error)
         yield opener.expand(
             FolderSource(path, skip=skip, follow_links=follow_links, error=error)
             if path.is_dir()
@@ -48,7 +48,7 @@ def open_container(
         )
 
 
-class _Opener:
+class _ArchiveOpener:
     """Opens the nested archives below one path, within one `NestingBudget`. `stack` closes them."""
 
     def __init__(self, root: Path, stack: ExitStack, *, keep_broken: bool, error: type[FileRejected]) -> None:
@@ -73,15 +73,14 @@ class _Opener:
 
     def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
         """Return a source in which nested archives appear as folders, or `source` itself if it has none."""
-        names = [name for name in source.names if is_archive_name(name) and not _is_misnamed(source, name)]
+        names = [
+            name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
+        ]
         if not names:
             return source
         if depth == MAX_NESTING:
             raise self._error(
-                source.describe(names[0]),
-                expected=f"at most {MAX_NESTING} archives in each other",
-                got="more",
-                advice=ADVICE,
+                f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
             )
         if isinstance(source, ZipSource):
             try:
@@ -121,10 +120,12 @@ class _Opener:
     def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
         """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
         if source.size_of(name) > MAX_NESTED_BYTES:
-            raise self._error(str(what), expected=f"at most {MAX_NESTED_BYTES} bytes", got="more")
+            raise self._error(
+                f"{what} is a nested archive of more than {MAX_NESTED_BYTES:,} bytes", advice=ADVICE
+            )
         with self._lock:
             start = self._copies.seek(0, os.SEEK_END)
-        copy = _Window(self._copies, self._lock, start)
+        copy = _FileRegion(self._copies, self._lock, start)
         with source.open(name) as file:
             shutil.copyfileobj(file, copy)
         archive = self._budget.open_inner(cast("IO[bytes]", copy), max_members=FILES_MAX)
@@ -134,17 +135,17 @@ class _Opener:
 
     def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:
         advice = ADVICE if cause.code == "archive-bomb" else None
-        return self._error(what, expected=cause.expected, got=cause.got, advice=advice)
+        return self._error(f"{what}: {cause.message}", advice=advice)
 
 
-def _is_misnamed(source: Source, name: str) -> bool:
+def _is_really_an_image(source: Source, name: str) -> bool:
     """Return whether a file named `*.zip` is really an image."""
     with suppress(FileRejected):
         return format_of(source.head(name)) is not None
     return False
 
 
-class _Window:
+class _FileRegion:
     """A file-like view of one region of a shared file. It is written once, and then read from any thread."""
 
     def __init__(self, file: IO[bytes], lock: threading.Lock, start: int) -> None:
@@ -191,34 +192,34 @@ class NestedSource:
     def __init__(self, outer: Source, found: Mapping[str, Source | FileRejected]) -> None:
         self._broken = {name: each for name, each in found.items() if isinstance(each, FileRejected)}
         archives = {name: each for name, each in found.items() if not isinstance(each, FileRejected)}
-        self._places: dict[str, tuple[Source, str]] = {}
+        self._locations: dict[str, tuple[Source, str]] = {}
         for name in outer.names:
             inner = archives.get(name)
             if inner is None:
-                self._places[name] = (outer, name)
+                self._locations[name] = (outer, name)
             else:
-                self._places |= {f"{name}/{below}": (inner, below) for below in inner.names}
-        self.names = tuple(self._places)
+                self._locations |= {f"{name}/{below}": (inner, below) for below in inner.names}
+        self.names = tuple(self._locations)
         packed = (f"{name}/{below}" for name, inner in archives.items() for below in inner.litter)
         self.litter = (*outer.litter, *packed)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
-        source, inside = self._place(name)
+        source, inside = self._locate(name)
         return source.read(inside, max_bytes=max_bytes)
 
     def head(self, name: str) -> bytes:
-        source, inside = self._place(name)
+        source, inside = self._locate(name)
         return source.head(inside)
 
-    def _place(self, name: str) -> tuple[Source, str]:
+    def _locate(self, name: str) -> tuple[Source, str]:
         if name in self._broken:
             raise self._broken[name]
-        return self._places[name]
+        return self._locations[name]
 
     def describe(self, name: str) -> str:
-        source, inside = self._places.get(name, (None, name))
+        source, inside = self._locations.get(name, (None, name))
         return inside if source is None else source.describe(inside)
 
     def is_packed(self, name: str) -> bool:
         """Return whether a file is inside one of the nested archives."""
-        return self._places[name][1] != name
+        return self._locations[name][1] != name

@@ -28,8 +28,8 @@ UTF_8_NAME: Final = 0x800
 """The zip flag for a UTF-8 member name. Without it, the name is in the code page of the machine that packed it."""
 
 _UNICODE_PATH: Final = 0x7075
-_WIDE: Final = "[\u3005-\u3007\u3040-\u30ff\u4e00-\u9fff]"
-_JAPANESE: Final = re.compile(f"{_WIDE}{{2}}|(?<![A-Za-z]){_WIDE}(?![A-Za-z])")
+_KANA_OR_HAN: Final = "[\u3005-\u3007\u3040-\u30ff\u4e00-\u9fff]"
+_JAPANESE: Final = re.compile(f"{_KANA_OR_HAN}{{2}}|(?<![A-Za-z]){_KANA_OR_HAN}(?![A-Za-z])")
 """Matches two adjacent Japanese characters, or one with no Latin letter next to it.
 
 A European name misread as Japanese has only single ones, each replacing an accented letter and the letter
@@ -38,10 +38,15 @@ after it.
 
 _HAN: Final = "\u4e00-\u9fff"
 _CHINESE: Final = re.compile(f"[{_HAN}]{{2}}")
-_ALONE: Final = re.compile(f"(?<![A-Za-z{_HAN}])[{_HAN}]{{2,}}(?![A-Za-z{_HAN}])")
+_CHINESE_WORD: Final = re.compile(f"(?<![A-Za-z{_HAN}])[{_HAN}]{{2,}}(?![A-Za-z{_HAN}])")
 """Matches a Chinese word with no Latin letter next to it. GBK and Big5 misread `Hélène` as having two characters."""
 
-_CODE_PAGES: Final = (("gb2312", _CHINESE), ("cp932", _JAPANESE), ("gbk", _ALONE), ("cp950", _ALONE))
+_CODE_PAGES: Final = (
+    ("gb2312", _CHINESE),
+    ("cp932", _JAPANESE),
+    ("gbk", _CHINESE_WORD),
+    ("cp950", _CHINESE_WORD),
+)
 """Code pages to try for names that are not UTF-8, narrowest first, each with a pattern that one name must match.
 
 A wrong guess gives wrong characters, but never turns the second byte of a character into a backslash.
@@ -73,34 +78,34 @@ def same_name(path: str) -> str:
 def member_paths(members: Iterable[ZipInfo]) -> list[str]:
     """Return the decoded path of each zip member, in order and with `/` as the separator."""
     listed = list(members)
-    codec = _legacy_codec([_stored(member) for member in listed if not _is_marked(member)])
+    codec = _legacy_codec([_raw_name(member) for member in listed if not _has_utf8_flag(member)])
     return [_path(member, codec) for member in listed]
 
 
 def _path(member: ZipInfo, codec: str) -> str:
     name = _unicode_path(member)
     if name is None:
-        name = member.orig_filename if _is_marked(member) else _stored(member).decode(codec)
+        name = member.orig_filename if _has_utf8_flag(member) else _raw_name(member).decode(codec)
     return name.split("\0", 1)[0].replace("\\", "/")
 
 
-def _is_marked(member: ZipInfo) -> bool:
+def _has_utf8_flag(member: ZipInfo) -> bool:
     return bool(member.flag_bits & UTF_8_NAME)
 
 
-def _stored(member: ZipInfo) -> bytes:
+def _raw_name(member: ZipInfo) -> bytes:
     """Recover the raw bytes of a name without the UTF-8 flag, which `zipfile` decoded as code page 437."""
     return member.orig_filename.encode("cp437", "replace")
 
 
 def _legacy_codec(names: list[bytes]) -> str:
     """Guess the encoding of member names without the UTF-8 flag: UTF-8, an East Asian code page, or else cp437."""
-    for codec, sign in (("utf-8", None), *_CODE_PAGES):
+    for codec, pattern in (("utf-8", None), *_CODE_PAGES):
         try:
             read = [name.decode(codec) for name in names]
         except UnicodeDecodeError:
             continue
-        if sign is None or any(map(sign.search, read)):
+        if pattern is None or any(map(pattern.search, read)):
             return codec
     return "cp437"
 
@@ -112,7 +117,7 @@ def _unicode_path(member: ZipInfo) -> str | None:
         kind, size = struct.unpack_from("<HH", extra, at)
         field = extra[at + 4 : at + 4 + size]
         if kind == _UNICODE_PATH and len(field) > 5 and field[0] == 1:
-            is_of_name = int.from_bytes(field[1:5], "little") == zlib.crc32(_stored(member))
+            is_of_name = int.from_bytes(field[1:5], "little") == zlib.crc32(_raw_name(member))
             return field[5:].decode("utf-8", "replace") if is_of_name else None
         at += 4 + size
     return None

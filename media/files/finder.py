@@ -144,9 +144,7 @@ def split_images(
             (images if is_image(source, name) else others).append(name)
     others.sort()
     if not images:
-        raise error(
-            str(path), expected="at least one image", got=f"none, only {listed(others)}" if others else "none"
-        )
+        raise error(f"{path} contains no image" + (f", only {listed(others)}" if others else ""))
     return tuple(images), tuple(others)
 
 
@@ -166,7 +164,7 @@ def listed(names: Sequence[str]) -> str:
 
 def _read_file(path: Path, error: type[FileRejected]) -> bytes:
     if path.exists() and not path.is_file():  # a pipe or a device might never end
-        raise error(str(path), expected="a plain file", got="a special one")
+        raise error(f"{path} is a pipe or device, not a regular file")
     return read_path(str(path), MAX_FILE_BYTES, error)
 
 

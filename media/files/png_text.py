@@ -58,7 +58,7 @@ class PngText:
 
 def png_texts(data: bytes) -> Iterator[PngText]:
     """Yield the text chunks of a PNG in file order. Raise DecodeError if the file has too many chunks."""
-    room = INFLATED_BYTES_MAX
+    budget = INFLATED_BYTES_MAX
     for chunk in png_chunks(data):
         if chunk.name not in TEXT_CHUNKS:
             continue
@@ -69,18 +69,18 @@ def png_texts(data: bytes) -> Iterator[PngText]:
         elif is_compressed:
             value = value[1:]
         if is_compressed:
-            value, is_complete, used = _inflate(value, room)
-            room -= used
+            value, is_complete, used = _inflate(value, budget)
+            budget -= used
         yield PngText(keyword=keyword.decode("latin-1"), value=value, is_complete=is_complete, chunk=chunk)
 
 
-def _inflate(packed: bytes, room: int) -> tuple[bytes, bool, int]:
+def _inflate(packed: bytes, budget: int) -> tuple[bytes, bool, int]:
     """Decompress at most `room` bytes. Return (data, whether it is complete, bytes to charge to the file's limit)."""
-    if room <= 0:
+    if budget <= 0:
         return b"", False, 0
     inflater = zlib.decompressobj()
     try:
-        value = inflater.decompress(packed, room)
+        value = inflater.decompress(packed, budget)
     except zlib.error:
-        return b"", False, min(room, 1032 * len(packed))  # 1032:1 is deflate's best ratio
+        return b"", False, min(budget, 1032 * len(packed))  # 1032:1 is deflate's best ratio
     return value, inflater.eof, len(value)

@@ -94,12 +94,12 @@ class FolderSource:
 
     def _walk(self) -> Iterator[str]:
         """Yield the relative paths of all files below the root, in any order."""
-        found = 0
+        count = 0
         folders = [""]
         while folders:
-            above = folders.pop()
-            for entry in self._entries(self._root / above):
-                name = above + entry.name
+            parent = folders.pop()
+            for entry in self._entries(self._root / parent):
+                name = parent + entry.name
                 if is_litter(entry.name):
                     self._litter.add(name)
                 elif name == self._skipped:
@@ -112,16 +112,16 @@ class FolderSource:
                             self.refused[name] = self._refuse_link(name)
                     elif not entry.is_file():
                         self.refused[name] = self._error(
-                            self.describe(name), expected="a plain file", got="a special one"
+                            f"{self.describe(name)} is a pipe or device, not a regular file"
                         )
-                    found += 1
-                    check_count(self._root, found, self._error)
+                    count += 1
+                    check_count(self._root, count, self._error)
                     yield name
 
     def _refuse_link(self, name: str) -> FileRejected:
         if self._follow_links:
-            return self._error(self.describe(name), expected="a plain file", got="a broken symbolic link")
-        return _link(self.describe(name), self._error)
+            return self._error(f"{self.describe(name)} is a symbolic link that does not lead to a file")
+        return _link_error(self.describe(name), self._error)
 
     def _entries(self, folder: Path) -> Iterator[os.DirEntry[str]]:
         """List a folder. An unreadable one is an error, or half a batch would be registered as if it were complete."""
@@ -130,10 +130,7 @@ class FolderSource:
                 yield from entries
         except OSError as error:
             raise self._error(
-                str(folder),
-                expected="a folder that can be read",
-                got=str(error.strerror),
-                advice="check its owner and mode",
+                f"cannot read the folder {folder}: {error.strerror}", advice="check its owner and permissions"
             ) from error
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
@@ -182,7 +179,7 @@ class ZipSource:
         litter: set[str] = set()
         for name, member in list_members(archive):
             if not name:
-                raise self._error(str(path), expected="members with names", got="one without")
+                raise self._error(f"{path} has a member without a name", advice="pack the archive again")
             if is_litter(name.rstrip("/")):
                 litter.add(litter_of(name.rstrip("/")))
                 continue
@@ -197,21 +194,19 @@ class ZipSource:
     def _check(self, member: zipfile.ZipInfo, name: str) -> None:
         problem = advice = None
         if _LEADS_OUT.search(name):
-            problem = "a path that leads out of the archive"
+            problem = "has a path that leads out of the archive"
         elif name in self._members:
-            problem = "a duplicate name"
+            problem = "has a duplicate name"
         elif member.flag_bits & _ENCRYPTED:
-            problem = "an encrypted member"
+            problem = "is encrypted"
         elif member.compress_size > self._size_bytes:
             # Reading would allocate the size that the member claims.
-            problem = "a size larger than the archive"
+            problem = "claims a size larger than the archive"
         elif member.compress_type not in METHODS:
-            problem = "one packed by another method than deflate"
+            problem = "is compressed by another method than deflate"
             advice = "unpack the archive and name the folder"
         if problem is not None:
-            raise self._error(
-                self.describe(name), expected="a plain file below the archive", got=problem, advice=advice
-            )
+            raise self._error(f"{self.describe(name)} cannot be read, because it {problem}", advice=advice)
 
     def read(self, name: str, *, max_bytes: int = MAX_FILE_BYTES) -> bytes:
         size = self.size_of(name)
@@ -231,16 +226,13 @@ class ZipSource:
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Open a member for streaming decompression. Raise FileRejected if it is damaged or a link."""
         if stat.S_ISLNK(self._members[name].external_attr >> 16):
-            raise _link(self.describe(name), self._error)
+            raise _link_error(self.describe(name), self._error)
         try:
             with open_member(self._archive, self._members[name]) as file:
                 yield file
         except ArchiveUnreadable as error:
             raise self._error(
-                self.describe(name),
-                expected=error.expected,
-                got=error.got,
-                advice="pack the archive again",
+                f"{self.describe(name)}: {error.message}", advice="pack the archive again"
             ) from error
 
     def describe(self, name: str) -> str:
@@ -279,22 +271,23 @@ def read_path(path: str, max_bytes: int = MAX_FILE_BYTES, error: type[FileReject
 
 def unreadable(what: str, cause: OSError, error: type[FileRejected]) -> FileRejected:
     """Convert an OSError from reading the file `what` into an `error`."""
-    return error(what, expected="a file that can be read", got=str(cause.strerror))
+    return error(f"cannot read {what}: {cause.strerror}")
 
 
 def check_count(path: Path, count: int, error: type[FileRejected]) -> None:
     """Raise `error` if a folder or archive has more than `FILES_MAX` files."""
     if count > FILES_MAX:
-        raise error(str(path), expected=f"at most {FILES_MAX} files", got="more")
+        raise error(f"{path} has more than {FILES_MAX:,} files", advice="split it into smaller parts")
 
 
-def _link(what: str, error: type[FileRejected]) -> FileRejected:
+def _link_error(what: str, error: type[FileRejected]) -> FileRejected:
     """Return the error for a symbolic link. Following it could publish any file on this machine."""
     return error(
-        what, expected="a plain file", got="a link", advice="put a copy in its place, or name it by itself"
+        f"{what} is a symbolic link, which is not followed",
+        advice="put a copy in its place, or name it by itself",
     )
 
 
 def _check_size(size_bytes: int, max_bytes: int, what: str, error: type[FileRejected]) -> None:
     if size_bytes > max_bytes:
-        raise error(what, expected=f"at most {max_bytes} bytes", got="more")
+        raise error(f"{what} is larger than the limit of {max_bytes:,} bytes")

@@ -39,7 +39,7 @@ def write_atomically(path: Path, write: Callable[[Path], object]) -> None:
 @contextmanager
 def staged(path: Path) -> Iterator[Path]:
     """Yield a temporary path to write to. If the block succeeds, that file is synced and renamed to `path`."""
-    with _naming(path), temporary_folder(path.parent) as folder:
+    with _errors_naming(path), temporary_folder(path.parent) as folder:
         temporary = folder / path.name
         yield temporary
         with temporary.open("rb") as file:
@@ -68,11 +68,11 @@ def write_file(
     """
     folder = os.path.dirname(path) or "."
     remove_abandoned(folder)
-    if durability is Durability.NONE and _write_new(folder, path, content, mode, modified_s):
+    if durability is Durability.NONE and _write_unnamed(folder, path, content, mode, modified_s):
         return
     try:
         with temporary_file(folder, mode=mode) as (temporary, descriptor):
-            _fill(descriptor, content, modified_s)
+            _write_all(descriptor, content, modified_s)
             if durability >= Durability.CONTENT:
                 os.fsync(descriptor)
             if replace:
@@ -85,7 +85,7 @@ def write_file(
         sync_folder(Path(folder))
 
 
-def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modified_s: int | None) -> bool:
+def _write_unnamed(folder: str, path: Path | str, content: bytes, mode: int, modified_s: int | None) -> bool:
     """Write an unnamed file (O_TMPFILE) and link it into place once it is complete.
 
     That takes a third of the work of a named temporary file, and a kill leaves nothing behind. Returns False,
@@ -97,7 +97,7 @@ def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modifie
     try:
         descriptor = os.open(folder, os.O_TMPFILE | os.O_WRONLY | os.O_CLOEXEC, mode)
         try:
-            _fill(descriptor, content, modified_s)
+            _write_all(descriptor, content, modified_s)
             # The path is absolute, so `src_dir_fd` is ignored; it makes Python call linkat(2), which follows the link.
             os.link(f"/proc/self/fd/{descriptor}", path, src_dir_fd=descriptor)
         finally:
@@ -107,7 +107,7 @@ def _write_new(folder: str, path: Path | str, content: bytes, mode: int, modifie
     return True
 
 
-def _fill(descriptor: int, content: bytes, modified_s: int | None) -> None:
+def _write_all(descriptor: int, content: bytes, modified_s: int | None) -> None:
     written = 0
     while written < len(content):  # a nearly full disk accepts a partial write first
         written += os.write(descriptor, memoryview(content)[written:])
@@ -125,7 +125,7 @@ def sync_folder(folder: Path) -> None:
 
 
 @contextmanager
-def _naming(path: Path) -> Iterator[None]:
+def _errors_naming(path: Path) -> Iterator[None]:
     """Re-raise an OSError about a temporary file with the destination `path` as its file name."""
     try:
         yield

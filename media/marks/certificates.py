@@ -75,16 +75,12 @@ def read_certificates(pem: bytes, source: str) -> Certificates:
     """
     try:
         chain = tuple(x509.load_pem_x509_certificates(pem))
-        missing = [text for text, holds in _RULES if not holds(chain[0])]
+        missing = [text for text, passes in _RULES if not passes(chain[0])]
     except ValueError as error:
-        raise CertificateError(
-            source, expected="certificates in PEM, the signer's own first", got=str(error)
-        ) from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
     if missing:
         raise CertificateError(
-            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks",
-            expected=", ".join(missing),
-            got="one without",
+            f"{source}: the certificate of {name_of(chain[0])} cannot sign marks, because it lacks {' and '.join(missing)}",
             hint="ask its issuer for a certificate that signs C2PA claims",
         )
     _check_order(chain, source)
@@ -100,7 +96,7 @@ def read_roots(pem: bytes, source: str) -> bytes:
     try:
         found = x509.load_pem_x509_certificates(pem)
     except ValueError as error:
-        raise CertificateError(source, expected="certificates in PEM", got=str(error)) from error
+        raise CertificateError(f"{source} has no valid certificate in PEM format ({error})") from error
     return b"".join(item.public_bytes(serialization.Encoding.PEM) for item in found)
 
 
@@ -118,7 +114,7 @@ def read_key(pem: bytes, certificates: Certificates, source: str) -> bytes:
             hint="use --sign-command with a program that can decrypt it",
         ) from None
     except ValueError as error:
-        raise CertificateError(source, expected="a private key in PEM", got=str(error)) from error
+        raise CertificateError(f"{source} has no valid private key in PEM format ({error})") from error
     if _spki(key.public_key()) != _spki(certificates.own.public_key()):
         raise CertificateError(f"{source} is not the key of {certificates.name}'s certificate")
     return key.private_bytes(
@@ -155,7 +151,7 @@ def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool
 
 def _is_authority(certificate: x509.Certificate) -> bool:
     try:
-        return not _is_of_a_signer(certificate)
+        return not _is_end_entity(certificate)
     except _BAD_EXTENSIONS:
         return False
 
@@ -183,26 +179,26 @@ def _spki(key: object) -> bytes:
     return data
 
 
-def _find(certificate: x509.Certificate, kind: type[_Extension]) -> Iterator[_Extension]:
+def _extensions(certificate: x509.Certificate, kind: type[_Extension]) -> Iterator[_Extension]:
     try:
         yield certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return
 
 
-def _is_of_a_signer(certificate: x509.Certificate) -> bool:
-    return not any(item.ca for item in _find(certificate, x509.BasicConstraints))
+def _is_end_entity(certificate: x509.Certificate) -> bool:
+    return not any(item.ca for item in _extensions(certificate, x509.BasicConstraints))
 
 
 def _may_sign(certificate: x509.Certificate) -> bool:
-    usages = _find(certificate, x509.KeyUsage)
+    usages = _extensions(certificate, x509.KeyUsage)
     return any(item.digital_signature and not item.key_cert_sign for item in usages)
 
 
 def _has_purpose(certificate: x509.Certificate) -> bool:
     return any(
         ANY_PURPOSE not in item and not PURPOSES.isdisjoint(item)
-        for item in _find(certificate, x509.ExtendedKeyUsage)
+        for item in _extensions(certificate, x509.ExtendedKeyUsage)
     )
 
 
@@ -212,11 +208,11 @@ def _is_current(certificate: x509.Certificate) -> bool:
 
 
 _RULES: Final[Sequence[tuple[str, Callable[[x509.Certificate], bool]]]] = (
-    ("a time of validity that covers today", _is_current),
-    ("a certificate of a signer, not of an authority (Basic Constraints)", _is_of_a_signer),
+    ("a validity period that covers today", _is_current),
+    ("the Basic Constraints of a signer, not of an authority", _is_end_entity),
     (
         "the extension Authority Key Identifier",
-        lambda own: any(True for _ in _find(own, x509.AuthorityKeyIdentifier)),
+        lambda own: any(True for _ in _extensions(own, x509.AuthorityKeyIdentifier)),
     ),
     ("the extension Key Usage with digitalSignature and without keyCertSign", _may_sign),
     (
@@ -237,8 +233,6 @@ def _check_order(chain: Sequence[x509.Certificate], source: str) -> None:
             below.verify_directly_issued_by(above)
         except (ValueError, TypeError, InvalidSignature):
             raise CertificateError(
-                source,
-                expected=f"the issuer of {name_of(below)} after its certificate",
-                got=name_of(above),
+                f"{source}: {name_of(above)} follows {name_of(below)} in the chain, but is not its issuer",
                 hint="put the signer's certificate first, then each issuer in turn",
             ) from None

@@ -69,7 +69,7 @@ def describe_registration(
     name and version are hex.
     """
     model = origin.model
-    told = {
+    values = {
         "network": origin.network,
         "author": origin.author,
         GENERATOR: (model and model.weights) or origin.generator,
@@ -81,7 +81,7 @@ def describe_registration(
     names = {} if model is None else {MODEL: model.name, MODEL_VERSION: model.version}
     if origin.has_replaced_faces:
         names[CONTENT] = REPLACED_FACES
-    texts = {name: value.hex() for name, value in told.items() if value is not None}
+    texts = {name: value.hex() for name, value in values.items() if value is not None}
     return texts | {name: text for name, text in names.items() if text is not None}
 
 

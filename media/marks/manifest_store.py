@@ -97,8 +97,8 @@ def find_store(data: bytes) -> bytes | None:
 def embedded_stores(data: bytes) -> Iterator[bytes]:
     """Yield the bytes wherever the file's format embeds a manifest store, even if damaged. May raise DecodeError."""
     found = format_of(data)
-    if found in _PLACES:
-        yield from _PLACES[found](data)
+    if found in _STORE_FINDERS:
+        yield from _STORE_FINDERS[found](data)
 
 
 def read_manifest(store: bytes) -> Manifest:
@@ -108,10 +108,10 @@ def read_manifest(store: bytes) -> Manifest:
         DecodeError: the manifest is damaged.
     """
     newest, _ = _inflate(_manifests(store)[-1], INFLATED_BYTES_MAX)
-    said = list(read_assertions(newest, (ACTIONS, SOFT_BINDING)))
+    assertions = list(read_assertions(newest, (ACTIONS, SOFT_BINDING)))
     sources = (
         action.get("digitalSourceType")
-        for label, item in said
+        for label, item in assertions
         if label.startswith(ACTIONS)
         for action in maps_in(item, "actions")
     )
@@ -120,7 +120,7 @@ def read_manifest(store: bytes) -> Manifest:
         sources=tuple(dict.fromkeys(source for source in sources if isinstance(source, str))),
         bindings=tuple(
             (str(item.get("alg")), _value(block.get("value")))
-            for label, item in said
+            for label, item in assertions
             if label.startswith(SOFT_BINDING)
             for block in maps_in(item, "blocks")
             if not block.get("scope")  # a scope names a part of the image
@@ -138,10 +138,10 @@ def split_store(store: bytes) -> dict[str, bytes]:
     if len(manifests) > MANIFESTS_MAX:
         raise DecodeError("manifest store", expected=f"at most {MANIFESTS_MAX} manifests", got=len(manifests))
     inflated = []
-    room = INFLATED_BYTES_MAX
+    budget = INFLATED_BYTES_MAX
     for packed in manifests:
-        manifest, used = _inflate(packed, room)
-        room -= used
+        manifest, used = _inflate(packed, budget)
+        budget -= used
         inflated.append(manifest)
     _check_size(inflated)
     newest_first: dict[str, bytes] = {}
@@ -167,7 +167,7 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
     Raises:
         DecodeError: one is damaged, or they exceed `SAID_BYTES_MAX` together.
     """
-    room = SAID_BYTES_MAX
+    budget = SAID_BYTES_MAX
     stores = (content for part, content in jumbf.superboxes(manifest) if part == "c2pa.assertions")
     for label, assertion in jumbf.superboxes(next(stores, b"")):
         if not label.startswith(labels):
@@ -175,8 +175,8 @@ def read_assertions(manifest: bytes, labels: tuple[str, ...]) -> Iterator[tuple[
         encoded, decode = jumbf.first_box(assertion, b"cbor"), read_cbor
         if encoded is None:
             encoded, decode = jumbf.first_box(assertion, b"json") or b"", _read_json
-        room -= len(encoded)
-        if room < 0:
+        budget -= len(encoded)
+        if budget < 0:
             raise DecodeError("manifest", expected=f"at most {SAID_BYTES_MAX} bytes of it", got="more")
         item = decode(encoded)
         if isinstance(item, dict):
@@ -305,7 +305,7 @@ def _in_media(data: bytes) -> Iterator[bytes]:
             yield bytes(rest[len(MEDIA_PURPOSE) + 8 :])
 
 
-_PLACES: Final[Mapping[Format | None, Callable[[bytes], Iterator[bytes]]]] = MappingProxyType(
+_STORE_FINDERS: Final[Mapping[Format | None, Callable[[bytes], Iterator[bytes]]]] = MappingProxyType(
     {
         PNG: _in_png,
         JPEG: _in_jpeg,

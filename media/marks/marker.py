@@ -102,31 +102,33 @@ class Marker:
         self, data: bytes, watermark: bytes | None = None, *, seed: bytes | None = None
     ) -> MarkedFile:
         """Mark an image like `mark`, and also return its pixels and hashes."""
-        found = _markable_format(data, has_watermark=watermark is not None)
+        image_format = _markable_format(data, has_watermark=watermark is not None)
         pixels = decode_image(data)
         source = choose_source(data, self._options.source_type)
-        present = read_in_file(data, pixels, self._watermarks.read)
+        existing_code = read_in_file(data, pixels, self._watermarks.read)
         earlier = read_store(data, self._context)
         if earlier:
             if not self._origin.has_replaced_faces and CONTENT in next(earlier.says(REGISTRATION), {}):
                 raise refusal("it is already marked as a photograph with replaced faces")
-            registration = self._describe(data, pixels, watermark or present)
-            if self._is_own(earlier, registration, is_marked=True) and self._obeys(data, earlier, source):
+            registration = self._describe(data, pixels, watermark or existing_code)
+            if self._is_own_manifest(earlier, registration, is_marked=True) and self._satisfies_options(
+                data, earlier, source
+            ):
                 return MarkedFile.of(data, (), pixels, registration)
         removal = PromptRemoval(data) if self._options.remove_prompts else None
         written = Written(data=data) if removal is None else removal.remove()
         if earlier is not None and removal is not None and removal.is_in_manifests(earlier):
             earlier, written = None, written.noting(MANIFESTS_REMOVED)
-        if watermark is not None and watermark != present:
+        if watermark is not None and watermark != existing_code:
             written = written.then(lambda file: add_watermark(file, watermark, self._watermarks))
         if written.data is not data:
             pixels = decode_image(written.data)
         written = written.then(lambda file: with_source(file, source))
-        registration = self._describe(data, pixels, watermark or present, seed if watermark else None)
+        registration = self._describe(data, pixels, watermark or existing_code, seed if watermark else None)
         definition = define_manifest(
             pixels, registration, has_earlier=earlier is not None, file=written.data, source=source
         )
-        marked = self._sign(definition, found, written.data, parent=None if earlier is None else data)
+        marked = self._sign(definition, image_format, written.data, parent=None if earlier is None else data)
         if decode_image(marked) != pixels:  # some releases of the C2PA library damaged TIFF files
             raise MarkError("signing changed the image's pixels", hint="convert it to PNG and mark that")
         if removal is not None:
@@ -176,8 +178,8 @@ class Marker:
         registration = self._describe(data, decode_image(data if keeps_pixels else marked), watermark)
         return (
             store is not None
-            and self._is_own(store, registration, is_marked=marked == data)
-            and self._obeys(marked, store, choose_source(data, self._options.source_type))
+            and self._is_own_manifest(store, registration, is_marked=marked == data)
+            and self._satisfies_options(marked, store, choose_source(data, self._options.source_type))
         )
 
     def watermark_of(self, marked: bytes) -> bytes | None:
@@ -192,7 +194,7 @@ class Marker:
         except (MarkError, StopIteration, KeyError, TypeError, ValueError):
             return None
 
-    def _obeys(self, marked: bytes, store: Store, source: str) -> bool:
+    def _satisfies_options(self, marked: bytes, store: Store, source: str) -> bool:
         """Return whether an already marked file satisfies this marker's options for source type and prompt removal."""
         actions = (action for content in store.says(ACTIONS) for action in maps_in(content, "actions"))
         if self._options.source_type and all(action.get("digitalSourceType") != source for action in actions):
@@ -202,7 +204,9 @@ class Marker:
         removal = PromptRemoval(marked)
         return removal.remove().data == marked and not removal.is_in_manifests(store)
 
-    def _sign(self, definition: dict[str, Any], found: Format, data: bytes, *, parent: bytes | None) -> bytes:
+    def _sign(
+        self, definition: dict[str, Any], image_format: Format, data: bytes, *, parent: bytes | None
+    ) -> bytes:
         """Sign a manifest and embed it in `data`, with the manifest of the file `parent` as its ingredient.
 
         A JPEG with a gain map has an MPF index of lengths. The manifest changes those lengths, and the
@@ -216,8 +220,8 @@ class Marker:
             with c2pa.Builder(definition, context=self._context) as builder:
                 if parent is not None:
                     ingredient = json.dumps({"relationship": "parentOf", "label": EARLIER})
-                    builder.add_ingredient(ingredient, found.media_type, io.BytesIO(parent))
-                marked = self._signer.sign(builder, found.media_type, indexed)
+                    builder.add_ingredient(ingredient, image_format.media_type, io.BytesIO(parent))
+                marked = self._signer.sign(builder, image_format.media_type, indexed)
             aligned = realign(marked, data)
             if aligned == marked:
                 return marked
@@ -234,7 +238,7 @@ class Marker:
             hidden[SEED] = seed
         return describe_registration(data, pixels, self._origin, hidden)
 
-    def _is_own(self, store: Store, registration: dict[str, str], *, is_marked: bool) -> bool:
+    def _is_own_manifest(self, store: Store, registration: dict[str, str], *, is_marked: bool) -> bool:
         """Return whether the active manifest is by this signer and contains every entry of `registration`.
 
         `is_marked` means that `registration` was computed from the marked file, so the unmarked file's hash
@@ -242,28 +246,28 @@ class Marker:
         """
         signature = store.active.get("signature_info", {})
         expected = dict(registration)
-        told = next(store.says(REGISTRATION), {})
+        stated = next(store.says(REGISTRATION), {})
         if is_marked:
-            expected[UNMARKED] = told.get(UNMARKED, "")
+            expected[UNMARKED] = stated.get(UNMARKED, "")
         return (
             store.state != "invalid"
             and signature.get("cert_serial_number") == str(self._signer.certificates.own.serial_number)
             and ("time" in signature) == (self._signer.time_stamp_url is not None)
-            and expected.items() <= told.items()
+            and expected.items() <= stated.items()
         )
 
 
 def _markable_format(data: bytes, *, has_watermark: bool) -> Format:
-    found = format_of(data)
-    if found is GIF and has_watermark:
+    image_format = format_of(data)
+    if image_format is GIF and has_watermark:
         raise MarkError(
             "a watermark cannot be set in a GIF, which has only 256 colours",
             hint="mark it without a watermark, or convert it to PNG or WebP",
         )
-    if found is None or found not in (*MARKABLE, GIF):
+    if image_format is None or image_format not in (*MARKABLE, GIF):
+        kind = describe_bytes(data) if image_format is None else image_format.name
         raise MarkError(
-            "the file cannot be marked",
-            expected=f"one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
-            got=describe_bytes(data) if found is None else found.name,
+            f"the file cannot be marked, because it is {kind}",
+            hint=f"use one of {', '.join(item.name for item in (*MARKABLE, GIF))}",
         )
-    return found
+    return image_format

@@ -47,9 +47,7 @@ class Model:
             _check_text("version", self.version, VERSION_BYTES_MAX)
         if self.weights is not None and len(self.weights) != HASH_BYTES:
             raise MarkError(
-                "the hash of the model's weights cannot be used",
-                expected=f"a SHA-256 of {HASH_BYTES} bytes",
-                got=f"{len(self.weights)} bytes",
+                f"the hash of the model's weights has {len(self.weights)} bytes, but a SHA-256 has {HASH_BYTES}"
             )
 
     @classmethod
@@ -100,8 +98,10 @@ def _check_text(field: str, text: str, max_bytes: int) -> None:
     try:
         as_text(text, field, max_bytes=max_bytes)
     except DecodeError as error:
-        raise MarkError(problem, expected=str(error.expected), got=str(error.got)) from error
+        raise MarkError(
+            f"{problem}: it must have at most {max_bytes} bytes and no control characters"
+        ) from error
     except UnicodeEncodeError as error:
-        raise MarkError(problem, expected="UTF-8", got=ascii(text)) from error
+        raise MarkError(f"{problem}: {text!a} is not valid UTF-8") from error
     if not text.strip():
-        raise MarkError(problem, expected="some text", got="nothing")
+        raise MarkError(f"{problem}: it is empty")

@@ -40,14 +40,14 @@ class Encoding:
     @classmethod
     def of(cls, name: str, quality: int | None = None) -> Self:
         """Parse a format name such as "png" and a quality. Raise MarkError if either is not supported."""
-        found = FORMATS.get(name.lower())
-        if found is None:
-            raise MarkError("the format is not supported", expected="png, jpeg or webp", got=ascii(name))
-        if quality is not None and found is PNG:
+        image_format = FORMATS.get(name.lower())
+        if image_format is None:
+            raise MarkError(f"the format {name!a} is not supported", hint="choose png, jpeg or webp")
+        if quality is not None and image_format is PNG:
             raise MarkError("a PNG has no quality", hint="leave it out, or choose jpeg or webp")
         if quality is not None and quality not in QUALITIES:
-            raise MarkError("the quality is out of range", expected="1 to 100", got=str(quality))
-        return cls(format=found, quality=quality or DEFAULT_QUALITIES.get(found))
+            raise MarkError(f"the quality {quality} is out of range", hint="choose 1 to 100")
+        return cls(format=image_format, quality=quality or DEFAULT_QUALITIES.get(image_format))
 
     def encode(self, image: Image.Image) -> bytes:
         """Encode an image from `plain_image` as a file."""
@@ -59,7 +59,7 @@ class Encoding:
         try:
             return encoded(image, self.format.decoder, quality=self.quality, icc_profile=profile)
         except (OSError, ValueError) as error:  # such as a side that is too long for the format
-            raise MarkError(f"the image cannot be written as {self.format.name}", got=str(error)) from error
+            raise MarkError(f"the image cannot be written as {self.format.name}: {error}") from error
 
 
 def plain_image(given: object) -> Image.Image:
@@ -81,7 +81,7 @@ def plain_image(given: object) -> Image.Image:
     try:
         plain = image.convert("RGBA" if image.has_transparency_data else "RGB")
     except (OSError, ValueError) as error:  # Pillow decodes an opened file lazily, so it can fail here
-        raise MarkError("the image cannot be converted to RGB", got=str(error)) from error
+        raise MarkError(f"the image cannot be converted to RGB: {error}") from error
     if plain.mode == "RGBA" and plain.getchannel("A").getextrema() == (255, 255):
         plain = plain.convert("RGB")
     plain.info = {
@@ -93,33 +93,28 @@ def plain_image(given: object) -> Image.Image:
 def _image_of_array(given: object) -> Image.Image:
     if not hasattr(given, "__array__"):
         raise MarkError(
-            "this cannot be marked",
-            expected="a PIL image, an array or the bytes of an image file",
-            got=type(given).__name__,
+            f"a value of type {type(given).__name__} cannot be marked",
+            hint="pass a PIL image, an array or the bytes of an image file",
         )
     try:
         samples = np.asarray(given)
     except (TypeError, RuntimeError) as error:
-        raise MarkError("the array cannot be read", got=str(error)) from error
+        raise MarkError(f"the array cannot be read: {error}") from error
     if samples.ndim == 3 and samples.shape[2] == 1:
         samples = samples[..., 0]
     if not samples.size or not (samples.ndim == 2 or (samples.ndim == 3 and samples.shape[2] in {3, 4})):
         raise MarkError(
-            "the array is not one image",
-            expected="the shape (height, width, channels)",
-            got=str(samples.shape),
+            f"the array is not one image: its shape is {samples.shape}, not (height, width, channels)"
         )
     if samples.dtype.kind == "f":
         low, high = float(samples.min()), float(samples.max())
         if not -0.5 < low <= high < 1.5:  # decoders overshoot a little; other scales and NaN are mistakes
             raise MarkError(
-                "the array's values are out of range", expected="0 to 1", got=f"{low:g} to {high:g}"
+                f"the array's values are out of range ({low:g} to {high:g})", hint="scale them to 0 to 1"
             )
         samples = np.rint(samples.clip(0, 1).astype(np.float32) * 255).astype(np.uint8)
     if samples.dtype != np.uint8:
-        raise MarkError(
-            "the array's type is not supported", expected="uint8 or floats", got=str(samples.dtype)
-        )
+        raise MarkError(f"the array's type {samples.dtype} is not supported", hint="use uint8 or floats")
     return Image.fromarray(samples)
 
 

@@ -48,18 +48,18 @@ def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST)
 
 def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str | None]:
     """Return an image's `watermark` or else its `trustmark` in hex, or why they were `watermark_not_checked`."""
-    found: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
+    result: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
     try:
         pixels = decode_image(data)
     except ImageRejected as error:
         preview = decode_for_look(data)
         if preview is None:
-            return found | {"watermark_not_checked": f"expected {error.expected}, got {error.got}"}
+            return result | {"watermark_not_checked": error.message}
         pixels = preview
     if (watermark := read_in_file(data, pixels, read_watermark)) is not None:
-        return found | {"watermark": watermark.code.hex()}
+        return result | {"watermark": watermark.code.hex()}
     trustmark = read_in_file(data, pixels, trustmarks.read)
-    return found | {"trustmark": None if trustmark is None else trustmark.hex()}
+    return result | {"trustmark": None if trustmark is None else trustmark.hex()}
 
 
 def _summary(facts: ManifestFacts, store: Store) -> dict[str, Any]:
@@ -76,7 +76,9 @@ def _summary(facts: ManifestFacts, store: Store) -> dict[str, Any]:
         "made_by": [str(item.get("name")) for item in active.get("claim_generator_info") or ()],
         "sources": list(dict.fromkeys((*facts.sources, *(step.sources if step else ())))),
         "actions": [
-            str(item.get("action")) for said in store.says(ACTIONS) for item in maps_in(said, "actions")
+            str(item.get("action"))
+            for assertion in store.says(ACTIONS)
+            for item in maps_in(assertion, "actions")
         ],
         "registration": next(store.says(REGISTRATION), None),
         "fingerprints": [item.get("alg") for item in store.says(SOFT_BINDING)],

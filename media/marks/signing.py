@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
 
-from ..errors import CertificateError, MarkError, SigningError
+from ..errors import GOT_CHARACTERS_MAX, CertificateError, MarkError, SigningError
 from .certificates import Certificates
 
 COMMAND_SECONDS: Final = 60.0
@@ -59,12 +59,9 @@ class Signer:
         except c2pa.C2paError as error:
             if self._command is not None and self._command.failure is not None:
                 raise self._command.failure from error
-            hint = (
-                f"{self.time_stamp_url} may not answer as a time stamp authority"
-                if self.time_stamp_url
-                else ""
-            )
-            raise SigningError("the manifest was not signed", got=str(error), hint=hint) from error
+            url = self.time_stamp_url
+            hint = f"{url} may not answer as a time stamp authority" if url else ""
+            raise SigningError(f"the manifest was not signed: {error}", hint=hint) from error
         return signed.getvalue()
 
 
@@ -80,7 +77,9 @@ def open_signer(
     import c2pa
 
     if time_stamp_url is not None and not time_stamp_url.startswith(("http://", "https://")):
-        raise MarkError("time stamp authority", expected="a URL of http or https", got=time_stamp_url)
+        raise MarkError(
+            f"the time stamp authority's URL {time_stamp_url} must start with http:// or https://"
+        )
     external = None if key is not None else CommandKey(command, certificates)
     if external is None:
         info = c2pa.C2paSignerInfo(certificates.algorithm, certificates.pem, key, time_stamp_url)
@@ -117,20 +116,17 @@ class CommandKey:
                 self._command, input=data, capture_output=True, check=False, timeout=COMMAND_SECONDS
             )
         except (OSError, IndexError, subprocess.TimeoutExpired) as error:
-            raise SigningError(
-                "the signing command", expected="one that runs", got=str(error) or name
-            ) from error
+            raise SigningError(f"the signing command could not be run: {str(error) or name}") from error
         if done.returncode:
-            words = done.stderr.decode(errors="replace").strip()
+            stderr = done.stderr.decode(errors="replace").strip()[:GOT_CHARACTERS_MAX] or "no message"
             raise SigningError(
-                f"the signing command {name} failed with exit code {done.returncode}", got=words or "no word"
+                f"the signing command {name} failed with exit code {done.returncode}: {stderr}"
             )
         signature = stored_form(done.stdout, data, self._certificates)
         if signature is None:
             raise CertificateError(
-                f"the signing command {name}",
-                expected=f"a signature by the key of {self._certificates.name}'s certificate",
-                got=f"{len(done.stdout)} bytes that are not such a signature",
+                f"the signing command {name} wrote {len(done.stdout)} bytes that are not a signature "
+                f"by the key of {self._certificates.name}'s certificate"
             )
         return signature
 
@@ -146,15 +142,15 @@ def stored_form(signature: bytes, data: bytes, certificates: Certificates) -> by
         digest = HASHES[certificates.algorithm]
         size = (key.curve.key_size + 7) // 8
         for der in (signature, _to_der(signature, size)):
-            if _holds(key, der, data, ec.ECDSA(digest)):
+            if _verifies(key, der, data, ec.ECDSA(digest)):
                 return b"".join(number.to_bytes(size, "big") for number in decode_dss_signature(der))
         return None
     if isinstance(key, ed25519.Ed25519PublicKey):
-        return signature if _holds(key, signature, data) else None
+        return signature if _verifies(key, signature, data) else None
     if isinstance(key, rsa.RSAPublicKey):
         digest = HASHES[certificates.algorithm]
         scheme = padding.PSS(mgf=padding.MGF1(digest), salt_length=padding.PSS.DIGEST_LENGTH)
-        return signature if _holds(key, signature, data, scheme, digest) else None
+        return signature if _verifies(key, signature, data, scheme, digest) else None
     return None
 
 
@@ -163,7 +159,7 @@ def _to_der(signature: bytes, size: int) -> bytes:
     return encode_dss_signature(int.from_bytes(first, "big"), int.from_bytes(second, "big"))
 
 
-def _holds(key: Any, signature: bytes, data: bytes, *scheme: object) -> bool:
+def _verifies(key: Any, signature: bytes, data: bytes, *scheme: object) -> bool:
     try:
         key.verify(signature, data, *scheme)
     except InvalidSignature:

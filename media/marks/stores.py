@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ..errors import MarkError
+from ..errors import GOT_CHARACTERS_MAX, MarkError
 from ..files.formats import AVIF, GIF, HEIC, JPEG, PNG, TIFF, WEBP, describe_bytes, format_of
 
 READABLE: Final = (PNG, JPEG, WEBP, TIFF, AVIF, HEIC, GIF)
@@ -37,8 +37,10 @@ class Store:
     @property
     def active(self) -> dict[str, Any]:
         """The newest manifest, which is the one that describes the image."""
-        found: dict[str, Any] = self.content.get("manifests", {}).get(self.content.get("active_manifest"), {})
-        return found
+        result: dict[str, Any] = self.content.get("manifests", {}).get(
+            self.content.get("active_manifest"), {}
+        )
+        return result
 
     def says(self, label: str) -> Iterator[dict[str, Any]]:
         """Yield the data of the active manifest's assertions whose label starts with `label`, in any version."""
@@ -83,22 +85,21 @@ def read_store(data: bytes, context: Any) -> Store | None:
     Raises:
         MarkError: the file is not a supported image, or its manifest is too damaged to read.
     """
-    found = format_of(data)
-    if found not in READABLE:
+    result = format_of(data)
+    if result not in READABLE:
         raise MarkError(
-            "the file",
-            expected=f"one of {', '.join(item.name for item in READABLE)}",
-            got=describe_bytes(data) if found is None else found.name,
+            f"the file is {describe_bytes(data) if result is None else result.name}, "
+            f"but manifests are read only from {', '.join(item.name for item in READABLE)}"
         )
-    return _read(found.media_type, data, context)
+    return _read(result.media_type, data, context)
 
 
 def read_bare_store(store: bytes, context: Any) -> Store:
     """Read a manifest store that is detached from its image. Raise MarkError if it is too damaged to read."""
-    found = _read("application/c2pa", store, context)
-    if found is None:
+    result = _read("application/c2pa", store, context)
+    if result is None:
         raise MarkError("the manifest store is empty")
-    return found
+    return result
 
 
 def _read(media_type: str, data: bytes, context: Any) -> Store | None:
@@ -112,4 +113,4 @@ def _read(media_type: str, data: bytes, context: Any) -> Store | None:
     except c2pa.C2paError as error:
         if str(error).startswith(_REMOTE):
             return Store(content={}, elsewhere=str(error).rpartition(" ")[2])
-        raise MarkError("the image's manifest is damaged", got=str(error)) from error
+        raise MarkError(f"the image's manifest is damaged: {str(error)[:GOT_CHARACTERS_MAX]}") from error

@@ -49,9 +49,8 @@ class TrustMarks:
         """Raise MarkError if an image is too small to carry a TrustMark."""
         if min(width, height) < LEAST_SIDE:
             raise MarkError(
-                "the image cannot carry a TrustMark",
-                expected=f"at least {LEAST_SIDE} pixels a side",
-                got=f"{width} x {height}",
+                f"the image cannot carry a TrustMark: it is {width} x {height}, "
+                f"but needs at least {LEAST_SIDE} pixels a side",
                 hint="mark it without a watermark",
             )
 
@@ -67,9 +66,9 @@ class TrustMarks:
                 ),
                 hint="mark it without a watermark",
             )
-        picture = _picture_of(pixels)
+        image = _to_pillow(pixels)
         for strength in STRENGTHS:
-            made = self._model.encode(picture, payload_of(code), MODE="binary", WM_STRENGTH=strength)
+            made = self._model.encode(image, payload_of(code), MODE="binary", WM_STRENGTH=strength)
             marked = Pixels(
                 width=pixels.width, height=pixels.height, rgb=made.tobytes(), media_type=pixels.media_type
             )
@@ -81,7 +80,7 @@ class TrustMarks:
 
     def read(self, pixels: Pixels) -> bytes | None:
         """Return the 8-byte code in an image's TrustMark, or None if it has none in facechain's format."""
-        payload, is_found, _ = self._model.decode(_picture_of(pixels), MODE="binary")
+        payload, is_found, _ = self._model.decode(_to_pillow(pixels), MODE="binary")
         return code_in(payload) if is_found else None
 
 
@@ -106,7 +105,7 @@ def open_trustmarks(folder: Path | None = None) -> TrustMarks:
         raise
     except Exception as error:  # the package can raise anything
         raise MarkError(
-            "Adobe's package trustmark does not load", got=f"{type(error).__name__}: {error}"
+            f"Adobe's package trustmark does not load: {type(error).__name__}: {error}"
         ) from error
 
 
@@ -132,28 +131,27 @@ def _load(folder: Path) -> Any:
 def _check_present(folder: Path) -> None:
     missing = [name for name in MODELS if not (folder / name).is_file()]
     if missing:
-        raise _models_error(folder, f"no {', '.join(missing)}" if len(missing) < len(MODELS) else "none")
+        raise _models_error(folder, f"no {', '.join(missing)}")
 
 
 def _check_published(folder: Path, sums: Mapping[str, str]) -> None:
     """Verify the model files against the package's checksums, because they determine which code is run."""
     for name in MODELS:
         with (folder / name).open("rb") as file:
-            found = hashlib.file_digest(file, lambda: hashlib.md5(usedforsecurity=False)).hexdigest()
-        if found != sums[name]:
+            checksum = hashlib.file_digest(file, lambda: hashlib.md5(usedforsecurity=False)).hexdigest()
+        if checksum != sums[name]:
             raise _models_error(folder, f"a {name} that Adobe did not publish")
 
 
-def _models_error(folder: Path, got: str) -> MarkError:
+def _models_error(folder: Path, content: str) -> MarkError:
     fetch = f"from trustmark import TrustMark; TrustMark(model_type='{VARIANT}', loadRemover=False)"
     return MarkError(
-        "Adobe's TrustMark models were not found, and facechain does not download them automatically",
-        expected=f"{', '.join(MODELS)} in {folder}",
-        got=got,
+        "Adobe's TrustMark models were not found, and facechain does not download them automatically: "
+        f"{folder} has {content}",
         hint="name another folder with --trustmark-models, or have Adobe's package download them into its own: "
         f'{shlex.quote(sys.executable)} -c "{fetch}"',
     )
 
 
-def _picture_of(pixels: Pixels) -> Image.Image:
+def _to_pillow(pixels: Pixels) -> Image.Image:
     return Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)

@@ -141,13 +141,13 @@ def _array_of(pixels: Pixels) -> Samples:
 
 def _changed(samples: Samples, change: Samples) -> Samples:
     """Add `change`, in 8-bit levels, to the visible colours. Alpha and fully transparent pixels are not changed."""
-    found, full = samples.copy(), np.iinfo(samples.dtype).max
+    changed, full = samples.copy(), np.iinfo(samples.dtype).max
     rows = max(1, STRIP_PIXELS // samples.shape[1])
     for top in range(0, len(samples), rows):
-        strip = found[top : top + rows]
+        strip = changed[top : top + rows]
         step = change[top : top + rows] * np.float32(full // OPAQUE)
         if samples.shape[2] == RGBA:
             alpha = strip[..., 3:] / np.float32(full)
             step *= (alpha > 0) / np.maximum(alpha, 1 / ALPHA_GAIN_MAX)
         strip[..., :3] = np.rint(strip[..., :3] + step).clip(0, full)
-    return found
+    return changed

@@ -84,10 +84,10 @@ class PacketTooLarge(MarkError):
 
 def find_blocks(data: bytes) -> Iterator[Block]:
     """Yield the metadata blocks of an image file, stopping silently at damage. A non-image has none."""
-    found = format_of(data)
-    if found in _FINDERS:
+    image_format = format_of(data)
+    if image_format in _FINDERS:
         with suppress(DecodeError):
-            yield from islice(_FINDERS[found](data), BLOCKS_MAX)
+            yield from islice(_FINDERS[image_format](data), BLOCKS_MAX)
 
 
 def find_packets(data: bytes) -> list[bytes]:
@@ -145,13 +145,11 @@ def jpeg_packet(packet: bytes) -> bytes:
     if len(packet) > JPEG_XMP_BYTES_MAX:
         packet = without_padding(packet)
     if len(packet) > JPEG_XMP_BYTES_MAX:
-        raise PacketTooLarge(
-            "XMP packet", expected=f"at most {JPEG_XMP_BYTES_MAX} bytes", got=str(len(packet))
-        )
+        raise PacketTooLarge(f"a JPEG has no room for an XMP packet of {len(packet):,} bytes")
     return chunks.jpeg_segment(chunks.APP1, JPEG_XMP + packet)
 
 
-def _whole(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
+def _chunk_replacer(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
     """Return a `Block.replace` function that swaps the chunk for `frame(content)`, or deletes it for empty content."""
     return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
 
@@ -159,7 +157,7 @@ def _whole(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], S
 def _exif(chunk: Chunk, content: bytes, frame: Callable[[bytes], bytes]) -> Block:
     """Return an EXIF block without its "Exif" prefix, which JPEG requires and some writers add to other formats too."""
     name = content[: len(EXIF_NAME)] if content.startswith(EXIF_NAME[:-1]) else b""
-    replace = _whole(chunk, lambda new: frame(name + new))
+    replace = _chunk_replacer(chunk, lambda new: frame(name + new))
     return Block(kind=Kind.EXIF, content=content[len(name) :], replace=replace)
 
 
@@ -180,7 +178,7 @@ def _png_text(text: PngText) -> Block:
         if text.profile_type != "xmp" and not name:
             return _exif(text.chunk, profile, frame)
         kind, content = Kind.XMP, as_utf8(profile[len(name) :])
-    replace = _whole(text.chunk, frame)
+    replace = _chunk_replacer(text.chunk, frame)
     return Block(kind=kind, key=text.keyword, content=content, is_complete=text.is_complete, replace=replace)
 
 
@@ -199,7 +197,9 @@ def _in_webp(data: bytes) -> Iterator[Block]:
     for chunk in chunks.webp_chunks(data):
         frame = partial(chunks.webp_chunk, chunk.name)
         if chunk.name == b"XMP ":
-            yield Block(kind=Kind.XMP, content=as_utf8(bytes(chunk.content)), replace=_whole(chunk, frame))
+            yield Block(
+                kind=Kind.XMP, content=as_utf8(bytes(chunk.content)), replace=_chunk_replacer(chunk, frame)
+            )
         elif chunk.name == b"EXIF":
             yield _exif(chunk, bytes(chunk.content), frame)
 
@@ -210,12 +210,14 @@ def _in_jpeg(data: bytes) -> Iterator[Block]:
         frame = partial(chunks.jpeg_segment, segment.name)
         if segment.name == chunks.COMMENT:
             content = bytes(segment.content)
-            yield Block(kind=Kind.TEXT, key="Comment", content=content, replace=_whole(segment, frame))
+            yield Block(
+                kind=Kind.TEXT, key="Comment", content=content, replace=_chunk_replacer(segment, frame)
+            )
         elif segment.name != chunks.APP1:
             continue
         elif segment.begins(JPEG_XMP):
             packet = as_utf8(bytes(segment.content[len(JPEG_XMP) :]))
-            yield Block(kind=Kind.XMP, content=packet, replace=_whole(segment, jpeg_packet))
+            yield Block(kind=Kind.XMP, content=packet, replace=_chunk_replacer(segment, jpeg_packet))
         elif segment.begins(EXIF_NAME[:-1]):
             yield _exif(segment, bytes(segment.content), frame)
         elif segment.begins(JPEG_EXTENDED_XMP):
@@ -249,10 +251,10 @@ def _in_tiff(data: bytes) -> Iterator[Block]:
     tiff = Tiff.of(data)
     if tiff is None:
         return
-    room = len(data)  # limit the total, since all pages may point to the same bytes
+    budget = len(data)  # limit the total, since all pages may point to the same bytes
     for page in tiff.pages():
         field = page.fields.get(XMP_TAG)
-        if field is not None and (room := room - (field.end - field.start)) >= 0:
+        if field is not None and (budget := budget - (field.end - field.start)) >= 0:
             replace = partial(_replace_field, tiff, field)
             yield Block(kind=Kind.XMP, content=as_utf8(tiff.value(field)), replace=replace)
     yield Block(kind=Kind.EXIF, content=data, replace=lambda new: [Splice(0, len(data), new)])
@@ -272,12 +274,12 @@ def _replace_field(tiff: Tiff, field: Field, packet: bytes) -> list[Splice]:
 
 
 def _in_media(data: bytes) -> Iterator[Block]:
-    room = len(data)  # limit the total, since all items may point to the same bytes
+    budget = len(data)  # limit the total, since all items may point to the same bytes
     for item in find_items(data):
         if not (item.is_xmp or item.type == b"Exif"):
             continue
-        room -= sum(extent.length.value for extent in item.extents)
-        if room < 0:
+        budget -= sum(extent.length.value for extent in item.extents)
+        if budget < 0:
             return
         content = b"".join(data[extent.start : extent.end] for extent in item.extents)
         skipped = 0 if item.is_xmp else 4 + int.from_bytes(content[:4], "big")

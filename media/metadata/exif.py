@@ -69,14 +69,14 @@ def without_texts(exif: bytes, is_removed: Callable[[str, str], bool]) -> bytes:
 
 
 def _texts(tiff: Tiff) -> Iterator[tuple[Directory, Field, str]]:
-    room = min(TEXT_BYTES_MAX, 2 * len(tiff.data))
+    budget = min(TEXT_BYTES_MAX, 2 * len(tiff.data))
     for page in tiff.pages():
         pointer = page.fields.get(EXIF_DIRECTORY)
         for directory in (page,) if pointer is None else (page, tiff.directory(tiff.first_number(pointer))):
             for field in directory.fields.values():
                 is_text = field.tag in NAMES or (field.type == ASCII and field.tag != XMP_TAG)
-                if is_text and field.end - field.start <= room:
-                    room -= field.end - field.start
+                if is_text and field.end - field.start <= budget:
+                    budget -= field.end - field.start
                     yield directory, field, _decoded(field.tag, tiff.value(field)).strip("\0\ufeff")
 
 

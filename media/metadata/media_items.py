@@ -75,7 +75,7 @@ def find_items(data: bytes) -> Iterator[Item]:
     if b"iinf" not in boxes or b"iloc" not in boxes:
         return
     own = boxes.get(b"idat")
-    places = dict(_places(data, boxes[b"iloc"], 0 if own is None else own.end - len(own.content)))
+    places = dict(_item_locations(data, boxes[b"iloc"], 0 if own is None else own.end - len(own.content)))
     listed = bytes(boxes[b"iinf"].content)
     for entry in islice(media_boxes(listed, 6 if listed[:1] == b"\0" else 8), ITEMS_MAX):
         content = bytes(entry.content)
@@ -87,9 +87,11 @@ def find_items(data: bytes) -> Iterator[Item]:
             yield Item(type=kind, is_xmp=is_xmp, extents=place[0], is_in_file=place[1])
 
 
-def _places(data: bytes, box: Chunk, own_data: int) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
+def _item_locations(
+    data: bytes, box: Chunk, own_data: int
+) -> Iterator[tuple[int, tuple[tuple[Extent, ...], bool]]]:
     """Parse the `iloc` box, yielding (item id, (extents, whether offsets count from the start of the file))."""
-    at, room = box.end - len(box.content), ITEMS_MAX
+    at, budget = box.end - len(box.content), ITEMS_MAX
 
     def take(size: int) -> Number:
         nonlocal at
@@ -106,8 +108,8 @@ def _places(data: bytes, box: Chunk, own_data: int) -> Iterator[tuple[int, tuple
         if method == 1:
             base = base._replace(value=base.value + own_data)
         count = take(2).value
-        room -= count
-        if room < 0:
+        budget -= count
+        if budget < 0:
             return
         extents = []
         for _ in range(count):

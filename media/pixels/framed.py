@@ -42,15 +42,15 @@ def find_framed(samples: NDArray[np.uint8]) -> tuple[Box, ...]:
     step = max(1, max(samples.shape[:2]) // SAMPLES_A_SIDE)
     coarse = samples[::step, ::step]
     found: dict[Box, None] = {}
-    for ground in _grounds(coarse):
-        box = _largest(_differs(coarse, ground), max(SIDE_MIN / step, SHARE_MIN * max(coarse.shape)))
+    for background in _backgrounds(coarse):
+        box = _largest(_differs(coarse, background), max(SIDE_MIN / step, SHARE_MIN * max(coarse.shape)))
         if box is not None:
-            found[_refine(samples, ground, box, step)] = None
+            found[_refine(samples, background, box, step)] = None
     found.pop((0, samples.shape[0], 0, samples.shape[1]), None)
     return tuple(found)
 
 
-def _grounds(samples: NDArray[np.uint8]) -> Iterator[NDArray[np.int16]]:
+def _backgrounds(samples: NDArray[np.uint8]) -> Iterator[NDArray[np.int16]]:
     """Yield likely background colours: the most common on the edge, and the most common overall if it differs."""
     import numpy as np
 
@@ -73,11 +73,11 @@ def _most_common(colours: NDArray[np.uint8]) -> NDArray[np.int16]:
     return found
 
 
-def _differs(samples: NDArray[np.uint8], ground: NDArray[np.int16]) -> Any:
+def _differs(samples: NDArray[np.uint8], background: NDArray[np.int16]) -> Any:
     """Return a boolean mask of the pixels that differ from the background colour."""
     import numpy as np
 
-    low, high = (np.clip(ground + end, 0, 255).astype(np.uint8) for end in (-TOLERANCE, TOLERANCE))
+    low, high = (np.clip(background + end, 0, 255).astype(np.uint8) for end in (-TOLERANCE, TOLERANCE))
     found = np.zeros(samples.shape[:2], dtype=np.bool_)
     for channel in range(3):
         # Values below `low` wrap around in uint8, so one comparison tests both bounds.
@@ -90,15 +90,15 @@ def _largest(differs: Any, side_min: float) -> Box | None:
     best: Box | None = None
     waiting: list[tuple[Box, int, int]] = [((0, differs.shape[0], 0, differs.shape[1]), 0, 0)]
     while waiting:
-        box, axis, whole = waiting.pop()
+        box, axis, unsplit_axes = waiting.pop()
         if min(box[1] - box[0], box[3] - box[2]) < side_min:
             continue
-        if whole == 2:
+        if unsplit_axes == 2:
             best, side_min = box, min(box[1] - box[0], box[3] - box[2]) + 0.5
             continue
         parts = _divide(differs, box, axis)
         is_whole = parts == [box]
-        waiting += ((part, 1 - axis, whole + 1 if is_whole else 1) for part in parts)
+        waiting += ((part, 1 - axis, unsplit_axes + 1 if is_whole else 1) for part in parts)
     return best
 
 
@@ -115,14 +115,14 @@ def _divide(differs: Any, box: Box, axis: int) -> list[Box]:
     return [(top, bottom, left + start, left + end) for start, end in spans]
 
 
-def _refine(samples: NDArray[np.uint8], ground: NDArray[np.int16], box: Box, step: int) -> Box:
+def _refine(samples: NDArray[np.uint8], background: NDArray[np.int16], box: Box, step: int) -> Box:
     """Convert a rectangle found in the subsampled image to exact pixel coordinates."""
     height, width = samples.shape[:2]
     top, bottom, left, right = box[0] * step, (box[1] - 1) * step + 1, box[2] * step, (box[3] - 1) * step + 1
     rows, columns = slice(top, bottom), slice(left, right)
 
     def filled(part: NDArray[np.uint8], axis: int) -> int:
-        return int((_differs(part, ground).mean(axis=1 - axis) > SPECKS).sum())
+        return int((_differs(part, background).mean(axis=1 - axis) > SPECKS).sum())
 
     return (
         top - filled(samples[max(0, top - step + 1) : top, columns], 0),

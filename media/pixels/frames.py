@@ -76,8 +76,8 @@ def read_frames(data: bytes) -> Iterator[Frame]:
             first frame.
     """
     with decoding():
-        found = check_container(data)
-    frames = png_frames(data) if found is PNG else _other_frames(data, found)
+        image_format = check_container(data)
+    frames = png_frames(data) if image_format is PNG else _other_frames(data, image_format)
     while True:
         with decoding():
             frame = next(frames, None)
@@ -96,14 +96,14 @@ def is_large(data: bytes) -> bool:
     """Return whether a file's header shows an image that is within the limits but has more than `LARGE_PIXELS`."""
     try:
         with decoding():
-            found = check_container(data)
-            if found is PNG:
+            image_format = check_container(data)
+            if image_format is PNG:
                 sizes = [struct.unpack_from(">II", data, 16)]
             else:
-                picture = open_checked(data)
-                sizes = [picture.size]
-                if found is TIFF and picture.width * picture.height <= LARGE_PIXELS:
-                    sizes += _tiff_pages(picture, data).values()
+                image = open_checked(data)
+                sizes = [image.size]
+                if image_format is TIFF and image.width * image.height <= LARGE_PIXELS:
+                    sizes += _tiff_pages(image, data).values()
     except ImageRejected:
         return False
     return any(width * height > LARGE_PIXELS for width, height in sizes)
@@ -111,8 +111,8 @@ def is_large(data: bytes) -> bool:
 
 def stored_turn(data: bytes) -> Transpose | None:
     """Return the rotation or flip that the EXIF of a PNG or WebP asks for, or None. Other formats give None."""
-    found = format_of(data)
-    chunks = png_chunks(data) if found is PNG else webp_chunks(data) if found is WEBP else ()
+    image_format = format_of(data)
+    chunks = png_chunks(data) if image_format is PNG else webp_chunks(data) if image_format is WEBP else ()
     exif = next((chunk.content for chunk in chunks if chunk.name in {b"eXIf", b"EXIF"}), None)
     return None if exif is None else exif_turn(bytes(exif))
 
@@ -124,41 +124,41 @@ def first_frame_as_shown(data: bytes) -> Frame:
     """
     if check_container(data) is PNG:
         return turned(next(png_frames(data)), stored_turn(data))
-    picture = open_checked(data)
+    image = open_checked(data)
     try:
-        frame = frame_of(picture, partial(open_picture, data))
+        frame = frame_of(image, partial(open_picture, data))
     except ImageRejected:
-        frame = shallow_frame(picture)
-    return turned(frame, find_turn(picture))
+        frame = shallow_frame(image)
+    return turned(frame, find_turn(image))
 
 
 def open_checked(data: bytes) -> ImageFile:
     """Open an image without decoding it, and enforce facechain's pixel limit, which is lower than Pillow's."""
-    picture = open_picture(data, any_size=True)
-    check_size(*picture.size)
-    return picture
+    image = open_picture(data, any_size=True)
+    check_size(*image.size)
+    return image
 
 
-def _other_frames(data: bytes, found: Format) -> Iterator[Frame]:
-    picture = open_checked(data)
-    numbers = _tiff_pages(picture, data) if found is TIFF else _frame_numbers(picture, found)
+def _other_frames(data: bytes, image_format: Format) -> Iterator[Frame]:
+    image = open_checked(data)
+    numbers = _tiff_pages(image, data) if image_format is TIFF else _frame_numbers(image, image_format)
     for number in numbers:
-        picture.seek(number)
-        check_size(*picture.size)
-        frame = frame_of(picture, partial(_open_at, data, number))
-        if len(numbers) > 1 and found is not TIFF:
-            frame = replace(frame, duration_ms=float(picture.info.get("duration", 0)))
-        yield frame if found in AS_STORED else turned(frame, find_turn(picture))
+        image.seek(number)
+        check_size(*image.size)
+        frame = frame_of(image, partial(_open_at, data, number))
+        if len(numbers) > 1 and image_format is not TIFF:
+            frame = replace(frame, duration_ms=float(image.info.get("duration", 0)))
+        yield frame if image_format in AS_STORED else turned(frame, find_turn(image))
 
 
-def _frame_numbers(picture: ImageFile, found: Format) -> list[int]:
+def _frame_numbers(image: ImageFile, image_format: Format) -> list[int]:
     """Return the frame numbers to decode. A JPEG has one: its further views and gain maps are not frames."""
-    count = 1 if found is JPEG else getattr(picture, "n_frames", 1)
-    check_animation(count, count * picture.width * picture.height)
+    count = 1 if image_format is JPEG else getattr(image, "n_frames", 1)
+    check_animation(count, count * image.width * image.height)
     return list(range(count))
 
 
-def _tiff_pages(picture: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
+def _tiff_pages(image: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
     """Return the size of each TIFF page that is not a thumbnail, by page number.
 
     A camera's raw file is refused, because the decoder would find only its thumbnail.
@@ -168,10 +168,10 @@ def _tiff_pages(picture: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
     tiff = Tiff.of(data)
     later = iter(()) if tiff is None else islice(tiff.pages(), 1, None)
     while True:
-        if not getattr(picture, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
-            check_size(*picture.size)
-            pages[number] = picture.size
-            pixels += picture.width * picture.height
+        if not getattr(image, "tag_v2", {}).get(TIFF_SUBFILE, 0) & TIFF_REDUCED:
+            check_size(*image.size)
+            pages[number] = image.size
+            pixels += image.width * image.height
         elif number == 0:
             raise ImageRejected("image-format", expected="a whole image", got="a preview, as in a raw file")
         number += 1
@@ -180,12 +180,12 @@ def _tiff_pages(picture: ImageFile, data: bytes) -> dict[int, tuple[int, int]]:
         if following is not None and following.is_manifest_only and not following.following:
             return pages
         try:
-            picture.seek(number)
+            image.seek(number)
         except EOFError:
             return pages
 
 
 def _open_at(data: bytes, number: int) -> ImageFile:
-    picture = open_picture(data)
-    picture.seek(number)
-    return picture
+    image = open_picture(data)
+    image.seek(number)
+    return image

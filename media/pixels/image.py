@@ -106,7 +106,7 @@ def decode_image(data: bytes) -> Pixels:
         frames = read_frames(data)
         first = next(frames)
         pixels = _pixels_of(first)
-        is_plain = pixels.alpha is None and _holds_eight_bits(first)
+        is_plain = pixels.alpha is None and _is_eight_bit(first)
         # Decoding the second frame invalidates the first. An opaque 8-bit one can be hashed from `rgb`
         # afterwards.
         hashes = [] if is_plain else [_frame_hash(first)]
@@ -205,7 +205,7 @@ def _frame_of(pixels: Pixels) -> Frame:
     return Frame.of(np.frombuffer(pixels.rgb, np.uint8).reshape(pixels.height, pixels.width, 3))
 
 
-def _holds_eight_bits(frame: Frame) -> bool:
+def _is_eight_bit(frame: Frame) -> bool:
     """Return whether a frame is 8-bit, or 16-bit widened from 8 by repeating each byte or appending a zero."""
     if frame.crop((0, 0, 1, 1)).itemsize == 1:
         return True
@@ -233,7 +233,7 @@ def _visible(samples: Samples) -> Samples:
 
 
 def _frame_hash(frame: Frame) -> bytes:
-    is_deep = not _holds_eight_bits(frame)
+    is_deep = not _is_eight_bit(frame)
     digest = hashlib.sha256(struct.pack(">IIB", frame.width, frame.height, 16 if is_deep else 8))
     for strip in map(_visible, frame.strips()):
         if strip.itemsize > 1:

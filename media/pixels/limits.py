@@ -33,7 +33,7 @@ PNG_HEADER_BYTES: Final = 33
 WEBP_PIXEL_CHUNKS: Final = frozenset({b"VP8X", b"VP8L"})
 """The WebP chunks that declare the image's size. Each may occur only once."""
 
-_GIF_EXTENSION, _GIF_IMAGE, _GIF_END = 0x21, 0x2C, 0x3B
+_GIF_EXTENSION, _GIF_IMAGE, _GIF_TRAILER = 0x21, 0x2C, 0x3B
 
 
 class ImageRejected(ConsensusError):
@@ -41,9 +41,21 @@ class ImageRejected(ConsensusError):
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
         """Create the error. `code` names the cause, such as ``image-size``."""
-        super().__init__(code, f"expected {expected}, got {got}")
+        super().__init__(code, describe_rejection(code, expected, got))
         self.expected = expected
         self.got = got
+
+
+def describe_rejection(code: str, expected: str, got: str) -> str:
+    """Return the sentence that explains to a user why an image was rejected."""
+    if expected.startswith("a complete"):
+        return f"the image is damaged or incomplete ({got})"
+    return {
+        "image-size": f"the image's size is not supported: it must have {expected}, but has {got}",
+        "image-damaged": f"the image is damaged: it must have {expected}, but has {got}",
+        "image-library": f"the image cannot be read without {expected}; install it",
+        "image-depth": f"the image is {got}; save it with {expected}",
+    }.get(code, f"the file is {got}, but it must be {expected}")
 
 
 def check_size(width: int, height: int) -> None:
@@ -137,7 +149,7 @@ def _check_gif(data: bytes) -> None:
     width, height, flags = struct.unpack_from("<HHB", header, 6)
     position, frames, is_in_data = len(header) + _colour_table_bytes(flags), 0, False
     for _ in range(MAX_GIF_BLOCKS + 1):
-        if position + 10 >= len(data) or (not is_in_data and data[position] == _GIF_END):
+        if position + 10 >= len(data) or (not is_in_data and data[position] == _GIF_TRAILER):
             return
         first = data[position]
         position += 1

@@ -22,6 +22,7 @@ from ..files.formats import (
     describe_bytes,
     format_of,
 )
+from .limits import describe_rejection
 
 if TYPE_CHECKING:
     from PIL.Image import Image, Transpose
@@ -61,7 +62,7 @@ class PictureUnreadable(ConsensusError):
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
         """Create the error. `code` is ``image-format``, ``image-library``, ``image-size`` or ``image-damaged``."""
-        super().__init__(code, f"expected {expected}, got {got}")
+        super().__init__(code, describe_rejection(code, expected, got))
         self.expected = expected
         self.got = got
 
@@ -78,7 +79,7 @@ def open_picture(data: bytes, *, any_size: bool = False) -> ImageFile:
 
     found = format_of(data)
     if found is None:
-        raise PictureUnreadable("image-format", expected="a picture", got=describe_bytes(data))
+        raise PictureUnreadable("image-format", expected="an image", got=describe_bytes(data))
     _find_decoder(found)
     try:
         with warnings.catch_warnings():
@@ -96,7 +97,7 @@ def open_picture(data: bytes, *, any_size: bool = False) -> ImageFile:
     except Exception as error:  # noqa: BLE001 - a decoder may raise anything on hostile bytes
         raise PictureUnreadable(
             "image-damaged",
-            expected="a complete picture",
+            expected="a complete image",
             got=f"a damaged {found.name} file ({type(error).__name__})",
         ) from None
 

@@ -22,7 +22,7 @@ SIDE_PIXELS_MAX: Final = 64
 """The longest side for batch decoding. Larger images decode just as fast one by one."""
 
 _START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
-_KIND: Final = b"\x08\x02\x00\x00\x00"
+_RGB_8_BIT: Final = b"\x08\x02\x00\x00\x00"
 """The end of the IHDR chunk for 8-bit RGB with standard compression and filtering, and no interlacing."""
 _END: Final = b"\x00\x00\x00\x00IEND\xaeB`\x82"
 _DATA_AT: Final = 41
@@ -39,16 +39,16 @@ def decode_alike(files: Sequence[bytes]) -> Iterator[tuple[list[int], NDArray[np
     """
     import numpy as np
 
-    found: dict[tuple[int, int], dict[int, bytes]] = {}
+    by_size: dict[tuple[int, int], dict[int, bytes]] = {}
     for position, data in enumerate(files):
         plain = _filtered(data)
         if plain is not None:
             width, height, rows = plain
-            found.setdefault((width, height), {})[position] = rows
-    for (width, height), pictures in found.items():
-        rows = b"".join(pictures.values())
-        shape = (len(pictures), height, 1 + 3 * width)
-        yield list(pictures), _unfilter(np.frombuffer(rows, dtype=np.uint8).reshape(shape))
+            by_size.setdefault((width, height), {})[position] = rows
+    for (width, height), images in by_size.items():
+        rows = b"".join(images.values())
+        shape = (len(images), height, 1 + 3 * width)
+        yield list(images), _unfilter(np.frombuffer(rows, dtype=np.uint8).reshape(shape))
 
 
 def may_be_plain(data: bytes) -> bool:
@@ -71,7 +71,7 @@ def has_only_pixels(data: bytes) -> bool:
 
 def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
     """Return (width, height, decompressed filtered rows) of a small 8-bit RGB PNG, or None for any other file."""
-    if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _KIND or not data.endswith(_END):
+    if len(data) < _SHORTEST or data[:16] != _START or data[24:29] != _RGB_8_BIT or not data.endswith(_END):
         return None
     width, height = struct.unpack_from(">II", data, 16)
     header_sum, size, name = struct.unpack_from(">II4s", data, 29)
@@ -80,7 +80,7 @@ def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
         return None
     if name != b"IDAT" or end + 4 + len(_END) != len(data):
         return None
-    if header_sum != zlib.crc32(data[12:29]) or data[end : end + 4] != _sum_of(data[37:end]):
+    if header_sum != zlib.crc32(data[12:29]) or data[end : end + 4] != _crc_of(data[37:end]):
         return None
     expected = height * (1 + 3 * width)
     inflating = zlib.decompressobj()
@@ -93,7 +93,7 @@ def _filtered(data: bytes) -> tuple[int, int, bytes] | None:
     return (width, height, rows) if max(rows[:: 1 + 3 * width]) <= _PAETH else None
 
 
-def _sum_of(chunk: bytes) -> bytes:
+def _crc_of(chunk: bytes) -> bytes:
     return zlib.crc32(chunk).to_bytes(4, "big")
 
 

@@ -31,7 +31,7 @@ _END: Final = png_chunk(b"IEND", b"")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Part:
+class _FrameData:
     """One PNG frame's compressed pixels and fcTL fields. An image that is not part of an animation has no duration."""
 
     width: int
@@ -68,9 +68,9 @@ def png_frames(data: bytes) -> Iterator[Frame]:
             region[...] = before
 
 
-def _split(data: bytes, width: int, height: int) -> tuple[list[_Part], dict[bytes, bytes]]:
+def _split(data: bytes, width: int, height: int) -> tuple[list[_FrameData], dict[bytes, bytes]]:
     """Split a PNG into each frame's compressed data, and the PLTE, tRNS and acTL chunks that all frames share."""
-    parts: list[_Part] = []
+    parts: list[_FrameData] = []
     tables: dict[bytes, bytes] = {}
     has_pixels = False
     for name, start, end, content in png_chunks(data):
@@ -83,7 +83,9 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_Part], dict[byte
             check_animation(len(parts), len(parts) * width * height)
         elif name == b"IDAT":
             if not has_pixels:
-                parts = parts[-1:] if parts and b"acTL" in tables else [_Part(width=width, height=height)]
+                parts = (
+                    parts[-1:] if parts and b"acTL" in tables else [_FrameData(width=width, height=height)]
+                )
             has_pixels = True
             parts[0].pieces.append(content)
         elif name == b"fdAT" and len(parts) > 1:
@@ -94,11 +96,11 @@ def _split(data: bytes, width: int, height: int) -> tuple[list[_Part], dict[byte
     return parts, tables
 
 
-def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _Part:
+def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _FrameData:
     width, height, left, top, delay, per_second, disposal, blend = struct.unpack_from(">IIIIHHBB", chunk, 4)
     if not (0 < width <= canvas_width - left and 0 < height <= canvas_height - top):
         raise ImageRejected("image-damaged", expected="frames inside the canvas", got="one outside")
-    return _Part(
+    return _FrameData(
         width=width,
         height=height,
         left=left,
@@ -109,7 +111,7 @@ def _control(chunk: bytes, canvas_width: int, canvas_height: int) -> _Part:
     )
 
 
-def _decode(data: bytes, part: _Part, tables: dict[bytes, bytes]) -> Frame:
+def _decode(data: bytes, part: _FrameData, tables: dict[bytes, bytes]) -> Frame:
     """Decode one frame by wrapping its data in a standalone PNG."""
     depth, colour = data[PNG_DEPTH_AT : PNG_DEPTH_AT + 2]
     header = png_chunk(b"IHDR", struct.pack(">II", part.width, part.height) + data[PNG_DEPTH_AT:29])
@@ -152,11 +154,11 @@ def _over(source: Samples, canvas: Samples) -> Samples:
     import numpy as np
 
     full, alpha = np.iinfo(source.dtype).max, source[..., 3]
-    found: Samples = np.where(alpha[..., None] == 0, canvas, source)
+    blended: Samples = np.where(alpha[..., None] == 0, canvas, source)
     mixed = (alpha != 0) & (alpha != full)
     front, back = source[mixed].astype(np.int64), canvas[mixed].astype(np.int64)
     front_weight, back_weight = front[:, 3:] * full, back[:, 3:] * (full - front[:, 3:])
     weight = front_weight + back_weight
     colours = (front[:, :3] * front_weight + back[:, :3] * back_weight + weight // 2) // weight
-    found[mixed] = np.hstack([colours, (weight + full // 2) // full])
-    return found
+    blended[mixed] = np.hstack([colours, (weight + full // 2) // full])
+    return blended

@@ -88,12 +88,13 @@ def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, 
     import numpy as np
 
     samples = np.frombuffer(pixels.rgb, dtype=np.uint8).reshape(pixels.height, pixels.width, 3)
-    changes, spectra = zip(*_undone(samples), strict=True)
-    looks = (perceptual_hash(pixels), *_looks(np.stack(spectra)))
+    changes, spectra = zip(*_transformed_spectra(samples), strict=True)
+    hashes = (perceptual_hash(pixels), *_hashes(np.stack(spectra)))
     found = [
-        Reading(change=change, look=look) for change, look in zip((Change.NONE, *changes), looks, strict=True)
+        Reading(change=change, look=look)
+        for change, look in zip((Change.NONE, *changes), hashes, strict=True)
     ]
-    if shown is not None and shown != looks[0]:
+    if shown is not None and shown != hashes[0]:
         found.insert(1, Reading(change=Change.NONE, look=shown))
     return tuple(item for item in found if is_telling(item.look))
 
@@ -104,9 +105,9 @@ def look_as_shown(data: bytes) -> bytes | None:
     return None if pixels is None else perceptual_hash(pixels)
 
 
-def _undone(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.float32]]]:
+def _transformed_spectra(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.float32]]]:
     """Yield each edit, with the low DCT frequencies that the image has once that edit is undone."""
-    luma, flip = _luma(samples), _flip()
+    luma, flip = _luma(samples), _mirror_signs()
     whole = _spectra(luma, (0.0,))[0]
     yield Change.MIRRORED, whole * flip
     yield from ((Change.TURNED, item) for item in (whole * flip * flip.T, whole.T * flip, whole.T * flip.T))
@@ -120,7 +121,7 @@ def _undone(samples: NDArray[np.uint8]) -> Iterator[tuple[Change, NDArray[np.flo
         yield Change.ON_BLACK, _spectra(_luma(on_white), (0.0,))[0]
 
 
-def _looks(spectra: NDArray[np.float32]) -> list[bytes]:
+def _hashes(spectra: NDArray[np.float32]) -> list[bytes]:
     """Return the perceptual hashes of spectra of shape (n, BLOCK, BLOCK)."""
     import numpy as np
 
@@ -148,14 +149,14 @@ def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
 
 def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np.float32]:
     """Return a plane's low DCT frequencies for each combination of padding its four edges by one of `shares`."""
-    rows, columns = _continued(luma.shape[0], shares), _continued(luma.shape[1], shares)
+    rows, columns = _padded_dct(luma.shape[0], shares), _padded_dct(luma.shape[1], shares)
     count = len(shares) ** 2
     found: NDArray[np.float32] = (rows @ luma @ columns.T).reshape(count, BLOCK, count, BLOCK)
     return found.transpose(0, 2, 1, 3).reshape(count * count, BLOCK, BLOCK)
 
 
 @lru_cache(maxsize=64)
-def _continued(size: int, shares: tuple[float, ...]) -> Any:
+def _padded_dct(size: int, shares: tuple[float, ...]) -> Any:
     """Return the stacked matrices from samples to DCT frequencies, one for each pair of crop fractions (start, end).
 
     The fractions refer to the uncropped side. The missing part is filled by repeating the first or last
@@ -176,7 +177,7 @@ def _continued(size: int, shares: tuple[float, ...]) -> Any:
 
 
 @cache
-def _flip() -> Any:
+def _mirror_signs() -> Any:
     """Return the signs by which mirroring multiplies a row of DCT frequencies: the odd ones are negated."""
     import numpy as np
 

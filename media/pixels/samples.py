@@ -64,11 +64,11 @@ class Frame:
         import numpy as np
 
         corner = self.crop((0, 0, 1, 1))
-        found, top = np.empty((self.height, self.width, corner.shape[2]), corner.dtype), 0
+        result, top = np.empty((self.height, self.width, corner.shape[2]), corner.dtype), 0
         for strip in self.strips():
-            found[top : top + len(strip)] = strip
+            result[top : top + len(strip)] = strip
             top += len(strip)
-        return found
+        return result
 
 
 def frame_of(picture: ImageFile, reopen: Callable[[], ImageFile]) -> Frame:
@@ -185,10 +185,10 @@ def with_alpha(samples: Samples) -> Samples:
     """Return an RGBA copy of the samples, adding an opaque alpha channel if they have none."""
     import numpy as np
 
-    found = np.full((*samples.shape[:2], RGBA), np.iinfo(samples.dtype).max, samples.dtype)
+    result = np.full((*samples.shape[:2], RGBA), np.iinfo(samples.dtype).max, samples.dtype)
     for channel in range(samples.shape[2]):  # several times as fast as one assignment
-        found[..., channel] = samples[..., channel]
-    return found
+        result[..., channel] = samples[..., channel]
+    return result
 
 
 def flatten(samples: Samples) -> Samples:
@@ -200,7 +200,7 @@ def flatten(samples: Samples) -> Samples:
     if samples.shape[2] < RGBA:
         return samples
     alpha = samples[..., 3].astype(np.uint16)
-    found = np.empty((*samples.shape[:2], 3), np.uint8)
+    result = np.empty((*samples.shape[:2], 3), np.uint8)
     for channel in range(3):
-        found[..., channel] = OPAQUE - ((OPAQUE - samples[..., channel]) * alpha + OPAQUE // 2) // OPAQUE
-    return found
+        result[..., channel] = OPAQUE - ((OPAQUE - samples[..., channel]) * alpha + OPAQUE // 2) // OPAQUE
+    return result

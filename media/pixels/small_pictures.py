@@ -12,8 +12,8 @@ from .plain_png import decode_alike
 
 def read_together(files: Sequence[bytes]) -> Iterator[tuple[int, Pixels, bytes]]:
     """Yield (index, pixels, perceptual hash) for each file that `plain_png` can decode, and skip the others."""
-    for positions, pictures in decode_alike(files):
-        height, width = pictures.shape[1:3]
-        for position, samples, look in zip(positions, pictures, perceptual_hashes(pictures), strict=True):
+    for positions, images in decode_alike(files):
+        height, width = images.shape[1:3]
+        for position, samples, perceptual in zip(positions, images, perceptual_hashes(images), strict=True):
             pixels = Pixels(width=width, height=height, rgb=samples.tobytes(), media_type=PNG.media_type)
-            yield position, pixels, look
+            yield position, pixels, perceptual

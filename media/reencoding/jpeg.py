@@ -78,7 +78,7 @@ def _options(picture: Any) -> tuple[dict[str, Any], list[str]]:
     sampling = JpegImagePlugin.get_sampling(picture)
     notes = []
     if len({layer[1:3] for layer in picture.layer}) > 1 and (sampling < 0 or is_rgb):
-        notes.append("Its unusual chroma subsampling was replaced by none.")
+        notes.append("Its unusual chroma subsampling was removed.")
     options = {
         "subsampling": 0 if is_rgb else max(sampling, 0),
         "progressive": bool(picture.info.get("progressive")),

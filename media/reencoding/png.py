@@ -87,7 +87,7 @@ def reencode_png(data: bytes, edit: Edit) -> Written:
             parts.append(png_chunk(b"bKGD", _background(by_name, layout)))
         elif chunk.name in REPLACED or (chunk.name == b"PLTE" and colour == PALETTE):
             continue
-        elif _is_still_true(chunk.name, layout):
+        elif _can_be_copied(chunk.name, layout):
             parts.append(data[chunk.start : chunk.end])
         else:
             notes.append(
@@ -96,7 +96,7 @@ def reencode_png(data: bytes, edit: Edit) -> Written:
     return Written(data=b"".join((*parts, data[chunks[-1].end :])), notes=tuple(dict.fromkeys(notes)))
 
 
-def _is_still_true(name: bytes, layout: _Layout) -> bool:
+def _can_be_copied(name: bytes, layout: _Layout) -> bool:
     if name == b"sBIT":
         return (layout.depth, layout.colour) == (layout.old_depth, layout.old_colour)
     return name in STILL_TRUE or bool(name[3] & SAFE_TO_COPY)

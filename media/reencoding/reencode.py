@@ -24,5 +24,5 @@ def reencode(data: bytes, edit: Edit) -> Written:
     """Apply a pixel edit to a file, dropping its C2PA manifest. `decode_image` must have accepted the file."""
     found = format_of(data)
     if found is None or found not in WRITERS:
-        raise ValueError("expected an image of a format that can be marked")
+        raise ValueError("this image format cannot be re-encoded")
     return WRITERS[found](data, edit)

@@ -53,7 +53,7 @@ def reencode_tiff(data: bytes, edit: Edit) -> Written:
     """Re-encode a TIFF with edited pixels, keeping all pages, grey, CMYK, alpha and 16-bit depth."""
     tiff = Tiff.of(data)
     if tiff is None:
-        raise ValueError("expected a TIFF")
+        raise ValueError("the file is not a TIFF")
     file, notes = bytearray(data[: 2 * tiff.word_bytes]), list[str]()
     frames, pointer = read_frames(data), tiff.word_bytes
     for number, page in enumerate(tiff.pages()):
@@ -109,12 +109,12 @@ def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tup
 def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str], *, depth: int) -> Fields:
     """Return a directory's fields, after copying its EXIF, GPS and interoperability subdirectories into `file`."""
     fields: Fields = {}
-    room = len(tiff.data)  # limit the total, since all fields may point to the same bytes
+    budget = len(tiff.data)  # limit the total, since all fields may point to the same bytes
     for tag, field in directory.fields.items():
         if tag in SUBDIRECTORIES and depth < 2:
             inner = _copied(tiff, tiff.directory(tiff.first_number(field)), file, notes, depth=depth + 1)
             fields[tag] = (LONG, struct.pack(tiff.order + "I", _add_directory(tiff, file, inner)))
-        elif tag not in SUBDIRECTORIES and (room := room - (field.end - field.start)) >= 0:
+        elif tag not in SUBDIRECTORIES and (budget := budget - (field.end - field.start)) >= 0:
             fields[tag] = (field.type, tiff.value(field))
     if MAKER_NOTE in fields:
         notes.append("Its EXIF maker note has moved, and some programs may no longer read it.")

@@ -50,8 +50,8 @@ def word_of(code: bytes) -> Word:
 
 def code_of(word: Word) -> bytes | None:
     """Extract the 8-byte code from decoded bits, or return None if the check value does not match."""
-    told = np.packbits(word[_GIVEN]).tobytes()
-    code, check = told[:CODE_BYTES], told[CODE_BYTES:]
+    payload = np.packbits(word[_GIVEN]).tobytes()
+    code, check = payload[:CODE_BYTES], payload[CODE_BYTES:]
     return code if check == _check_value(code) else None
 
 

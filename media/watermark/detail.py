@@ -55,12 +55,12 @@ def working_copy(grey: Image, side: int = SIDE) -> Light:
 
 def level(light: Light) -> tuple[Light, Light]:
     """High-pass filter an image and normalise its local contrast. Return (normalised detail, local contrast)."""
-    detail = light - _ground(light)
-    strength = np.sqrt(_ground(detail * detail).clip(0) + FLAT)
+    detail = light - _low_pass(light)
+    strength = np.sqrt(_low_pass(detail * detail).clip(0) + FLAT)
     return np.clip(detail / strength, -CLIP, CLIP), strength
 
 
-def _ground(light: Light) -> Light:
+def _low_pass(light: Light) -> Light:
     """Low-pass filter an image by scaling it down by `FINE` and up again."""
     from PIL import Image
 

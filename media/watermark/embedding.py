@@ -35,7 +35,7 @@ from .waves import (
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Trial:
+class _JpegTrial:
     """A test JPEG copy, and how clearly the watermark must survive it. The limits leave a reserve for other copies."""
 
     quality: int
@@ -75,9 +75,9 @@ FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
 The first only removes the extra strength next to lines and edges.
 """
 FLAT_TRIALS: Final = (
-    _Trial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
-    _Trial(quality=30),
-    _Trial(quality=75, reduction=2),
+    _JpegTrial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
+    _JpegTrial(quality=30),
+    _JpegTrial(quality=75, reduction=2),
 )
 FLAT_TRIAL_PIXELS: Final = 2**20
 """Larger images are scaled down to this many pixels for the trials, at which size JPEG harms the watermark more."""
@@ -114,13 +114,13 @@ def embed_unchecked(image: Image.Image, code: bytes) -> Image.Image:
 
 def _choose_mark(grey: Image.Image, code: bytes) -> Light:
     check_size(*grey.size)
-    canvas = _Canvas.of(grey, code)
-    strengths = (SMALL_STRENGTH,) if canvas.tile == SMALL_TILE else STRENGTHS
+    host = _HostImage.of(grey, code)
+    strengths = (SMALL_STRENGTH,) if host.tile == SMALL_TILE else STRENGTHS
     for ratio, loss in strengths:
-        mark = canvas.mark(ratio, loss)
-        if (ratio, loss) == strengths[-1] or canvas.errors(mark) <= TRIAL_ERRORS:
+        mark = host.mark(ratio, loss)
+        if (ratio, loss) == strengths[-1] or host.errors(mark) <= TRIAL_ERRORS:
             break
-    return _weakened(grey, canvas, ratio, loss, mark)
+    return _weakened(grey, host, ratio, loss, mark)
 
 
 def check_readable(grey: Image.Image, code: bytes) -> None:
@@ -137,31 +137,30 @@ def check_size(width: int, height: int) -> None:
     """Raise MarkError if an image is too small or too elongated to carry a watermark."""
     if min(width, height) < LEAST_SIDE or max(width, height) > MOST_STRETCHED * min(width, height):
         raise MarkError(
-            "the image cannot carry a watermark",
-            expected=f"at least {LEAST_SIDE} pixels a side, and at most {MOST_STRETCHED} times as long as wide",
-            got=f"{width} x {height}",
+            f"the image cannot carry a watermark: it is {width} x {height}, but needs at least {LEAST_SIDE} "
+            f"pixels a side and may be at most {MOST_STRETCHED} times as long as wide",
             hint="mark it without a watermark",
         )
 
 
-def _weakened(grey: Image.Image, canvas: _Canvas, ratio: float, loss: float, mark: Light) -> Light:
+def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: Light) -> Light:
     """Return the pattern that is weakest in flat regions and still passes the JPEG trials, or `mark` if none does."""
     scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
     if scale < 1:
         size = (round(grey.width * scale), round(grey.height * scale))
         grey = grey.resize(size, Image.Resampling.BICUBIC, reducing_gap=1.5)
-    flatness = flatness_of(canvas.light)
-    weaker = (canvas.mark(ratio, loss, flatness, share) for share in FLAT_SHARES)
-    hopeful = list(takewhile(lambda item: canvas.may_outlast(item, FLAT_TRIALS[0]), weaker))
-    for candidate in reversed(hopeful):  # the weakest first, because trials take most of the time
+    flatness = flatness_of(host.light)
+    weaker = (host.mark(ratio, loss, flatness, share) for share in FLAT_SHARES)
+    candidates = list(takewhile(lambda item: host.may_outlast(item, FLAT_TRIALS[0]), weaker))
+    for candidate in reversed(candidates):  # the weakest first, because trials take most of the time
         marked = ImageChops.add(grey, _change(candidate, grey.size), 1, -128)
-        if all(canvas.outlasts(marked, trial) for trial in FLAT_TRIALS):
+        if all(host.outlasts(marked, trial) for trial in FLAT_TRIALS):
             return candidate
     return mark
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Canvas:
+class _HostImage:
     """An image analysed for embedding: its working copy, local contrast, existing carriers and target code word.
 
     Carriers are stored as rows of floats, with real and imaginary parts interleaved.
@@ -177,7 +176,7 @@ class _Canvas:
     """The target signs of the carriers: those of the valid code word that is nearest to the unmarked image."""
 
     @classmethod
-    def of(cls, grey: Image.Image, code: bytes) -> _Canvas:
+    def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
         """Analyse an image and choose the code word. Raise MarkError if it already has a watermark."""
         light = working_copy(grey)
         detail, strength = level(light)
@@ -192,8 +191,8 @@ class _Canvas:
             )
         tile = SMALL_TILE if grey.width * grey.height < SMALL_SIDE**2 else TILE
         views = np.stack([_carriers(detail, tile, margin) for margin in (0.0, MARGIN)])
-        standing = views.mean(axis=0)
-        word = nearest_words(signs_of(standing / usual_sizes(standing))[None], word_of(code))[0]
+        amplitudes = views.mean(axis=0)
+        word = nearest_words(signs_of(amplitudes / usual_sizes(amplitudes))[None], word_of(code))[0]
         return cls(
             size=grey.size,
             light=light,
@@ -209,38 +208,38 @@ class _Canvas:
         The pattern is strongest where texture hides it. Where `flatness` is 1, it has only `share` of its
         minimum strength, and the budget saved there is not spent elsewhere.
         """
-        veil = np.sqrt(np.minimum(self.strength, STRONGEST))
-        seen = float(np.mean(veil**2)) / (255**2 / 10 ** (ratio / 10))
-        unlike = float(np.mean(veil**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
-        veil += flatness * (share * math.sqrt(math.sqrt(FLAT)) - veil)
-        gain = float(np.mean(veil / self.strength)) / 2
-        pushes = _pushes(self.views * self.signs / gain, power=2 / max(seen, unlike))
+        envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
+        psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
+        ssim_cost = float(np.mean(envelope**2 / (2 * self.strength**2 + SIMILARITY_FLOOR))) / loss
+        envelope += flatness * (share * math.sqrt(math.sqrt(FLAT)) - envelope)
+        gain = float(np.mean(envelope / self.strength)) / 2
+        pushes = _pushes(self.views * self.signs / gain, power=2 / max(psnr_cost, ssim_cost))
         spectrum = np.zeros((self.tile, self.tile), np.complex64)
         spectrum[WAVES[:, 0], WAVES[:, 1]] = (pushes * self.signs).view(np.complex64)
         pattern = np.fft.ifft2(spectrum).real * self.tile**2
         height, width = self.light.shape
         tiled = np.tile(pattern, (-(-height // self.tile), -(-width // self.tile)))
-        return (veil * tiled[:height, :width]).astype(np.float32, copy=False)
+        return (envelope * tiled[:height, :width]).astype(np.float32, copy=False)
 
     def errors(self, mark: Light) -> float:
         """Return the fraction of signs that would be wrong in a JPEG copy of the marked image."""
-        picture = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
-        if self.size[0] < picture.width:
-            picture = picture.resize(self.size, Image.Resampling.BICUBIC)
-        carriers = fold(self._detail_of_copy(picture, TRIAL_QUALITY), self.tile)
+        image = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
+        if self.size[0] < image.width:
+            image = image.resize(self.size, Image.Resampling.BICUBIC)
+        carriers = fold(self._detail_of_copy(image, TRIAL_QUALITY), self.tile)
         return self._wrong_signs(carriers)
 
-    def may_outlast(self, mark: Light, trial: _Trial) -> bool:
+    def may_outlast(self, mark: Light, trial: _JpegTrial) -> bool:
         """Cheaply test a pattern against a trial's limits without JPEG compression. Most images already fail here."""
         carriers = _carriers(level(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)
 
-    def outlasts(self, marked: Image.Image, trial: _Trial) -> bool:
+    def outlasts(self, marked: Image.Image, trial: _JpegTrial) -> bool:
         """Return whether the watermark in a grey image survives a trial's JPEG copy."""
         detail = self._detail_of_copy(marked.reduce(trial.reduction), trial.quality)
         return self._passes(_carriers(detail, self.tile, trial.margin), trial)
 
-    def _passes(self, carriers: Carriers, trial: _Trial) -> bool:
+    def _passes(self, carriers: Carriers, trial: _JpegTrial) -> bool:
         return (
             self._wrong_signs(carriers) <= trial.errors
             and pilots_agree(carriers) >= trial.agreement
@@ -269,15 +268,15 @@ def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
     return fold(inner, tile) / np.float32((height - 2 * down) * (width - 2 * across))
 
 
-def _pushes(standing: Numbers, *, power: float) -> Numbers:
+def _pushes(amplitudes: Numbers, *, power: float) -> Numbers:
     """Return how far to move each carrier so that all reach the highest common amplitude that `power` allows.
 
     `standing` has each carrier's current amplitude in each view, positive in the wanted direction.
     """
-    low, high = 0.0, math.sqrt(power) + float(np.abs(standing).max())
+    low, high = 0.0, math.sqrt(power) + float(np.abs(amplitudes).max())
     for _ in range(20):
         aim = (low + high) / 2
-        pushes: Numbers = (aim - standing).clip(0, LONGEST_PUSH * aim).mean(axis=0)
+        pushes: Numbers = (aim - amplitudes).clip(0, LONGEST_PUSH * aim).mean(axis=0)
         low, high = (aim, high) if float((pushes**2).sum()) < power else (low, aim)
     return pushes
 

@@ -72,12 +72,12 @@ def spectrum_of(detail: Light) -> Carriers:
     turn = 2j * np.pi / POINTS
     half *= np.exp(turn * (height // 2) * np.arange(-TOP, TOP + 1)).astype(np.complex64)[:, None]
     half *= np.exp(turn * (width // 2) * np.arange(TOP + 1)).astype(np.complex64)
-    half /= (_usual(np.abs(half)) + 1e-6) ** WHITENING
+    half /= (_box_filter(np.abs(half)) + 1e-6) ** WHITENING
     opposite = half[::-1, :0:-1].conj()  # the spectrum of real data is conjugate symmetric
     return np.concatenate([opposite, half], axis=1)
 
 
-def _usual(sizes: Light) -> Light:
+def _box_filter(sizes: Light) -> Light:
     """Smooth an array with a box filter of `NEIGHBOURS` points a side."""
     for _ in range(2):  # down, then across
         around = np.pad(sizes, [(NEIGHBOURS // 2 + 1, NEIGHBOURS // 2), (0, 0)], mode="reflect")
@@ -104,7 +104,7 @@ def _all_places() -> Places:
 
 
 @cache
-def _moving() -> tuple[Light, Light]:
+def _shift_phases() -> tuple[Light, Light]:
     """Return the cosine and sine of the phase that each shift adds to each pilot, for one of each opposite pair."""
     down, across = np.mgrid[:MOVES, :MOVES].reshape(2, -1)
     is_first = down * MOVES + across <= -down % MOVES * MOVES + -across % MOVES
@@ -123,7 +123,7 @@ def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
 def agreement(spectrum: Carriers, places: Places) -> Light:
     """Return each pose's pilot correlation at its best shift, in standard deviations."""
     pilots = carriers_at(spectrum, places) * PILOTS.conj()
-    cosines, sines = _moving()
+    cosines, sines = _shift_phases()
     sums = np.abs(pilots.imag @ sines)  # opposite shifts differ only in the sign of this term
     sums += pilots.real @ cosines
     parts = pilots.view(np.float32)

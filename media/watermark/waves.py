@@ -46,18 +46,18 @@ def _all_waves() -> NDArray[np.intp]:
     return np.stack([down, across], axis=1)[np.lexsort((across, down, -squared))]
 
 
-def _numbers(name: str, count: int) -> NDArray[np.uint32]:
+def _pseudo_random(name: str, count: int) -> NDArray[np.uint32]:
     """Return `count` pseudo-random numbers that depend only on `name`, and are the same on every machine."""
     stream = hashlib.shake_256(f"facechain/watermark/v1/{name}".encode()).digest(4 * count)
     return np.frombuffer(stream, ">u4").astype(np.uint32)
 
 
 WAVES: Final = _all_waves()
-PILOTS: Final = np.exp(0.25j * np.pi * (1 + 2 * (_numbers("pilots", len(WAVES) - DATA) >> 30))).astype(
+PILOTS: Final = np.exp(0.25j * np.pi * (1 + 2 * (_pseudo_random("pilots", len(WAVES) - DATA) >> 30))).astype(
     np.complex64
 )
-_PLACES: Final = np.argsort(_numbers("places", CODED), kind="stable")
-_FLIPS: Final = np.where(_numbers("flips", CODED) >> 31, 1, -1).astype(np.float32)
+_PLACES: Final = np.argsort(_pseudo_random("places", CODED), kind="stable")
+_FLIPS: Final = np.where(_pseudo_random("flips", CODED) >> 31, 1, -1).astype(np.float32)
 """Pseudo-random sign flips for the code word. Without them, runs of equal bits would add up to visible dots."""
 
 

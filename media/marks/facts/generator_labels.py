@@ -84,14 +84,14 @@ _NOVELAI_PROMPT_KEYS: Final = frozenset({"description", "comment", "imagedescrip
 
 def read_labels(data: bytes) -> tuple[Label, ...]:
     """Return one label for each generator that left its metadata in an image file."""
-    found: dict[str, Label] = {}
+    labels: dict[str, Label] = {}
     exif = list(islice(exif_texts(data), EXIF_FIELDS_MAX))
     for place, key, text in (*_fields(data), *(("EXIF", *item) for item in exif)):
         if (tool := tool_of(key, text)) is not None:
-            found.setdefault(tool, Label(tool=tool, field=place))
-    if _is_of_grok(dict(exif)):
-        found[GROK] = Label(tool=GROK, field="EXIF")
-    return tuple(found.values())
+            labels.setdefault(tool, Label(tool=tool, field=place))
+    if _is_from_grok(dict(exif)):
+        labels[GROK] = Label(tool=GROK, field="EXIF")
+    return tuple(labels.values())
 
 
 def tool_of(key: str, text: str) -> str | None:
@@ -121,7 +121,7 @@ def is_prompt_field(key: str, text: str, tools: Collection[str]) -> bool:
     )
 
 
-def _is_of_grok(exif: Mapping[str, str]) -> bool:
+def _is_from_grok(exif: Mapping[str, str]) -> bool:
     """Recognise Grok's EXIF by its two fields together: a signature that only xAI can verify, and a UUID as artist."""
     return bool(
         _GROK_SIGNATURE.match(exif.get("ImageDescription", "")) and _UUID.fullmatch(exif.get("Artist", ""))

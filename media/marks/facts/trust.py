@@ -47,5 +47,5 @@ def _load(path: Path | None) -> bytes:
             hint="correct the option, or the setting c2pa_trust or c2pa_tsa_trust, that names it",
         ) from error
     if len(pem) > LIST_BYTES_MAX:
-        raise CertificateError(str(path), expected=f"at most {LIST_BYTES_MAX} bytes", got="more")
+        raise CertificateError(f"the trust list {path} is larger than the limit of {LIST_BYTES_MAX:,} bytes")
     return read_roots(pem, str(path))

@@ -24,17 +24,17 @@ _X5CHAIN: Final = (33, "x5chain")
 
 def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
     """Return a manifest as the C2PA library's JSON, and a step with its unverified signer. May raise DecodeError."""
-    said = list(read_assertions(manifest, (ACTIONS, DISCLOSURE, INGREDIENT, *METADATA)))
+    assertions = list(read_assertions(manifest, (ACTIONS, DISCLOSURE, INGREDIENT, *METADATA)))
     claim = read_cbor(_part(manifest, "c2pa.claim") or b"\xa0")
     claim = claim if isinstance(claim, dict) else {}
     software = claim.get("claim_generator_info")
     description = {
         "claim_generator": claim.get("claim_generator"),
         "claim_generator_info": software if isinstance(software, list) else [software],
-        "assertions": [{"label": label, "data": item} for label, item in said],
+        "assertions": [{"label": label, "data": item} for label, item in assertions],
         "ingredients": [
             item | {"active_manifest": _manifest_of(item)}
-            for label, item in said
+            for label, item in assertions
             if label.startswith(INGREDIENT)
         ],
     }

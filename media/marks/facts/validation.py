@@ -67,7 +67,9 @@ def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: T
         whole = read_store(data, context)
         if whole is None or not whole.active:
             raise MarkError("C2PA's library finds no manifest in the file's manifest store")
-        reader = _Reader(whole=whole, store=store, manifests=manifests, trust=trust, context=context)
+        reader = _ManifestVerifier(
+            whole=whole, store=store, manifests=manifests, trust=trust, context=context
+        )
         steps = follow_chain(whole.content["active_manifest"], reader.read)
     stated = find_origin(steps)
     return ManifestFacts(
@@ -82,7 +84,7 @@ def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: T
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Reader:
+class _ManifestVerifier:
     whole: Store
     store: bytes
     manifests: Mapping[str, bytes]
