@@ -84,4 +84,4 @@ def test_what_is_no_picture_is_refused(tmp_path: Path, silent: str, capsys: Capt
     assert run(["detect", str(tmp_path / "none.png"), "--api", silent]) == 3
     (tmp_path / "empty").mkdir()
     assert run(["detect", str(tmp_path / "empty"), "--api", silent]) == 3
-    assert "at least one image" in capsys.readouterr().out
+    assert "contains no image" in capsys.readouterr().out

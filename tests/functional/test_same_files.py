@@ -111,7 +111,7 @@ def test_all_commands_refuse_an_archive_beyond_a_limit_and_all_but_mark_a_link(t
     assert run(["certificate", "new", "Example GmbH"]) == 0
     mark = ["mark", str(tmp_path / "deep.zip"), "--out", str(tmp_path / "out")]
     for path, reason, more in (
-        (folder, "got a link", []),
+        (folder, "is a symbolic link, which is not followed", []),
         (tmp_path / "deep.zip", "at most 3 archives", [mark]),
     ):
         others = [[command, str(path)] for command in ("read", "detect", "audit")]
@@ -135,7 +135,7 @@ def test_mark_follows_links_to_files_and_leaves_out_other_links(tmp_path, capsys
     assert run(["read", str(out / "a.png")]) == 0
     (folder / "gone.png").symlink_to(tmp_path / "nothing")
     assert run(["mark", str(folder), "--out", str(out)]) == 3
-    assert "a broken symbolic link" in capsys.readouterr().err
+    assert "a symbolic link that does not lead to a file" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("data_dir")

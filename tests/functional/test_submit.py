@@ -324,7 +324,7 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
     (tmp_path / "cut").mkdir()
     (tmp_path / "cut" / "a.png").write_bytes(make_picture(1).data[:50])
     for arguments, message in (
-        (submit(tmp_path / "empty"), "at least one image, got none"),
+        (submit(tmp_path / "empty"), "contains no image"),
         (submit(tmp_path / "cut"), "a.png: expected a complete image"),
         (submit(tmp_path / "missing"), "missing does not exist"),
         (["submit"], "--batch PATH or --resume"),

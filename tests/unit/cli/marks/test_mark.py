@@ -135,7 +135,7 @@ def test_reading_tells_none_from_damaged(
     assert "no mark was found in" in capsys.readouterr().err
     assert run(["read", str(folder / "names.txt")]) == 3
     assert run(["read", str(folder / "a.png"), "--trust", str(folder / "a.png")]) == 3
-    assert "a.png: expected certificates in PEM" in capsys.readouterr().err
+    assert "a.png has no valid certificate in PEM" in capsys.readouterr().err
     assert run(["mark", str(folder / "a.png"), "--out", str(folder)]) == 5
     assert run(["mark", str(folder / "a.png"), "--out", str(folder / "out")]) == 0
     marked = bytearray((folder / "out" / "a.png").read_bytes())

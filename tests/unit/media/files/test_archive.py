@@ -49,7 +49,7 @@ def test_members_ascend_by_their_stored_names():
 def test_too_many_members_are_refused_whatever_the_end_record_says(said):
     data = packed(*"abcd")
     struct.pack_into("<HH", data, len(data) - 14, said, said)
-    with pytest.raises(ArchiveUnreadable, match="expected at most 3 files, got 4"):
+    with pytest.raises(ArchiveUnreadable, match="must have at most 3 files, but has 4"):
         unpacked(data)
 
 

@@ -44,7 +44,7 @@ def contents(path):
         try:
             found[image.output_name] = image.read()
         except FileRejected as error:
-            found[image.output_name] = error.got
+            found[image.output_name] = error.message.removeprefix(image.name)
     return found
 
 
@@ -62,10 +62,10 @@ def test_links_pipes_and_broken_archives_fail_one_by_one(tmp_path):
     os.mkfifo(tmp_path / "in" / "pipe.png")
     assert contents(tmp_path / "in") == {
         "a.png": IMAGE,
-        "cut.zip": "File is not a zip file",
-        "link.png": "a link",
-        "loop": "a link",
-        "pipe.png": "a special one",
+        "cut.zip": ": the zip data is damaged or unsupported (File is not a zip file)",
+        "link.png": " is a symbolic link, which is not followed",
+        "loop": " is a symbolic link, which is not followed",
+        "pipe.png": " is a pipe or device, not a regular file",
     }
     assert contents(tmp_path / "in" / "link.png") == {"link.png": IMAGE}
 
@@ -115,9 +115,9 @@ def twice_packed():
 
 BOMBS = {
     "bytes of archives inside archives": wide,
-    "at most 3": deep,
+    "more than 3 archives": deep,
     "members that do not overlap": lambda: repeated(2),
-    "do not overlap, got 5000 in": lambda: repeated(5_000),
+    "do not overlap, but has 5000 in": lambda: repeated(5_000),
     "files in archives inside archives": lambda: packed({"a.zip": repeated(100_000)}),
     "a list of files of at most": lambda: packed({"a.zip": repeated(400_000)}),
     "bytes unpacked from archives inside archives": twice_packed,

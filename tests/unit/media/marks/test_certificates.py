@@ -48,15 +48,15 @@ def test_a_missing_extension_is_named_alone(left_out: int, named: str) -> None:
     extensions = [item for number, item in enumerate(good(P256)) if number != left_out]
     with pytest.raises(CertificateError, match="certificate of Jane cannot sign marks") as found:
         read_certificates(self_signed(P256, *extensions), "chain.pem")
-    assert named in found.value.expected
-    assert found.value.expected.count("the extension") == 1
+    assert named in found.value.message
+    assert found.value.message.count("the extension") == 1
 
 
 def test_an_expired_certificate_without_anything_names_it_all() -> None:
     with pytest.raises(CertificateError) as found:
         read_certificates(self_signed(P256, days=-1), "chain.pem")
-    assert "validity" in found.value.expected
-    assert found.value.expected.count("the extension") == 3
+    assert "validity" in found.value.message
+    assert found.value.message.count("the extension") == 3
 
 
 @pytest.mark.parametrize(
@@ -80,15 +80,15 @@ def test_the_algorithm_follows_from_the_key(key, algorithm: str | None) -> None:
 
 def test_a_chain_in_another_order_is_refused() -> None:
     own, other = (chain(name).certificates for name in ("Example GmbH", "Other AG"))
-    with pytest.raises(CertificateError, match="expected the issuer of Example GmbH after its certificate"):
+    with pytest.raises(CertificateError, match="follows Example GmbH in the chain, but is not its issuer"):
         read_certificates(own.split(b"-----BEGIN")[1].join((b"-----BEGIN", b"")) + other, "chain.pem")
 
 
 def test_what_is_no_certificate_or_no_key_of_it_is_told() -> None:
     certificates = read_certificates(chain().certificates, "chain.pem")
-    with pytest.raises(CertificateError, match="expected certificates in PEM"):
+    with pytest.raises(CertificateError, match="has no valid certificate in PEM"):
         read_certificates(chain().key, "key.pem")
-    with pytest.raises(CertificateError, match="expected a private key in PEM"):
+    with pytest.raises(CertificateError, match="has no valid private key in PEM"):
         read_key(chain().certificates, certificates, "chain.pem")
     with pytest.raises(CertificateError, match="is not the key of Example GmbH's certificate"):
         read_key(chain("Other AG").key, certificates, "key.pem")

@@ -105,7 +105,7 @@ def test_what_the_metadata_said_stays(form: str) -> None:
 
 
 def test_a_picture_that_says_that_a_camera_took_it_is_not_marked() -> None:
-    with marker() as mark, pytest.raises(MarkError, match="got digitalCapture"):
+    with marker() as mark, pytest.raises(MarkError, match=r"a camera took it \(digitalCapture\)"):
         mark(
             with_packet(
                 f'i:DigitalSourceType="{TRAINED.replace("trainedAlgorithmicMedia", "digitalCapture")}"'

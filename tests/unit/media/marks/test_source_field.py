@@ -115,7 +115,7 @@ def test_a_more_exact_type_stays(term, options):
 
 def test_another_origin_needs_a_declaration():
     before = saved("JPEG", xmp=source_packet("digitalArt"))
-    with marker() as mark, pytest.raises(MarkError, match="got digitalArt"):
+    with marker() as mark, pytest.raises(MarkError, match=r"in another way \(digitalArt\)"):
         mark(before)
     with marker(marking=GENERATED) as mark:
         assert stated(mark(before)) == [TRAINED, TRAINED]

@@ -36,7 +36,7 @@ def test_it_is_read_back_and_outlasts_a_jpeg_copy(tmp_path, monkeypatch):
     assert marks.read(before) is None
     after = marks.embed(before, CODE)
     assert marks.read(saved_as_jpeg(picture_of(after), 75)) == CODE
-    with pytest.raises(MarkError, match=f"got {CODE.hex()}"):
+    with pytest.raises(MarkError, match=f"already has a TrustMark .{CODE.hex()}"):
         marks.embed(after, CODE)
     with pytest.raises(MarkError, match="149 x 300"):
         marks.embed(make_portrait(149, 300), CODE)
@@ -54,7 +54,7 @@ def test_models_that_adobe_did_not_publish_are_refused(tmp_path, monkeypatch):
     with pytest.raises(MarkError, match=f"a {MODELS[0]} that Adobe did not publish"):
         open_trustmarks(tmp_path)
     (tmp_path / MODELS[1]).unlink()
-    with pytest.raises(MarkError, match=f"got no {MODELS[1]}.*{sys.executable} -c"):
+    with pytest.raises(MarkError, match=f"has no {MODELS[1]}.*{sys.executable} -c"):
         open_trustmarks(tmp_path)
 
 

@@ -146,5 +146,5 @@ def test_a_trust_list_that_cannot_be_used_is_named(tmp_path):
     with pytest.raises(CertificateError, match=r"cannot read the trust list .*roots\.pem"):
         load_trust_lists(path, None)
     path.write_text("no certificate")
-    with pytest.raises(CertificateError, match=r"roots\.pem: expected certificates in PEM"):
+    with pytest.raises(CertificateError, match=r"roots\.pem has no valid certificate in PEM"):
         load_trust_lists(None, path)

@@ -351,7 +351,7 @@ def test_archives_in_a_folder_are_read_and_copies_in_them_are_not(tmp_path: Path
     assert batch.left_out == ("copy.zip/deep.zip/0.png",)
     assert [data for _, data in read_objects(batch)] == [make_png(0), make_png(1)]
     (folder / "broken.zip").write_bytes(b"PK\x03\x04 no archive")
-    with pytest.raises(BatchRejected, match=r"broken\.zip: expected a zip archive"):
+    with pytest.raises(BatchRejected, match=r"broken\.zip: the zip data is damaged"):
         read_batch(folder)
 
 
@@ -383,7 +383,7 @@ def test_an_archive_of_too_many_files_is_refused_before_it_is_listed(
     path = zipped(tmp_path / "a.zip", {f"{number}.png": make_png(1) for number in range(3)})
     monkeypatch.setattr(containers, "FILES_MAX", 2)
     monkeypatch.setattr(zipfile, "ZipFile", None)
-    with pytest.raises(BatchRejected, match=r"a\.zip: expected at most 2 files"):
+    with pytest.raises(BatchRejected, match=r"a\.zip: .* must have at most 2 files"):
         read_batch(path)
 
 
@@ -391,8 +391,8 @@ def test_empty_and_missing_sources_are_refused(tmp_path: Path) -> None:
     (tmp_path / "empty").mkdir()
     (tmp_path / "text").write_text("hello")
     for path, message in (
-        (tmp_path / "empty", "at least one image, got none"),
-        (zipped(tmp_path / "empty.zip", {}), "at least one image, got none"),
+        (tmp_path / "empty", "contains no image"),
+        (zipped(tmp_path / "empty.zip", {}), "contains no image"),
         (tmp_path / "missing", "missing does not exist"),
         (tmp_path / "text", "a folder, a zip archive or an image: it is 5 bytes"),
     ):
