@@ -17,12 +17,17 @@ from typing import Final, Self
 
 from ..consensus.base.errors import DecodeError
 from ..consensus.statement import seed_commitment
+from .files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 - this module defines its format
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4
 """A code starts with this many bytes of the batch's seed commitment. The rest is the generator index, as a u32."""
 
-NUMBERING_FILE: Final = "facechain-watermarks.json"
+WATERMARK: Final = "watermark"
+"""The key of the code of facechain's own watermark in a manifest's registration assertion."""
+TRUSTMARKED: Final = "trustmark"
+"""The key of a TrustMark's code in a manifest's registration assertion."""
+
 NUMBERING_FORMAT: Final = "facechain-watermarks-1"
 NUMBERING_BYTES_MAX: Final = 2**28
 """The largest numbering file that is read: enough for two million names of a hundred characters."""

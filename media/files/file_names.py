@@ -16,6 +16,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from zipfile import ZipInfo
 
+NUMBERING_FILE: Final = "facechain-watermarks.json"
+"""The sidecar file in which `facechain mark` records the watermark numbers of a folder."""
 LITTER_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
 """Lower-case names of files that operating systems and image viewers leave in folders."""
 

@@ -15,9 +15,9 @@ from posixpath import splitext
 from typing import Final, NoReturn
 
 from ..errors import FileRejected
-from ..watermark_code import NUMBERING_FILE
 from .archive import ARCHIVE_STARTS, is_archive_name
 from .containers import open_container
+from .file_names import NUMBERING_FILE
 from .formats import IMAGE_SUFFIXES, MAX_FILE_BYTES, format_of
 from .source import HEAD_BYTES, Source, read_path
 

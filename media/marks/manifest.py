@@ -19,6 +19,8 @@ from ...consensus.audit.content import REPLACED_FACES
 from ...consensus.base.hashing import sha256
 from ..pixels.image import Pixels, pixel_hash
 from ..pixels.perceptual import perceptual_hash
+from ..watermark_code import TRUSTMARKED as TRUSTMARKED  # noqa: PLC0414 - a key of the registration assertion
+from ..watermark_code import WATERMARK as WATERMARK  # noqa: PLC0414 - same
 from .iscc import describe_binding
 from .manifest_store import FACES_REPLACED, FINGERPRINT, REGISTRATION
 from .model import DISCLOSURE, Model
@@ -31,9 +33,6 @@ EARLIER: Final = "earlier"
 UNMARKED: Final = "unmarked_file"
 LOOK: Final = "look"
 """The key of the perceptual hash in the registration assertion."""
-WATERMARK: Final = "watermark"
-TRUSTMARKED: Final = "trustmark"
-"""The key of a TrustMark's 8-byte code in the registration assertion. facechain's own watermark uses `WATERMARK`."""
 SEED: Final = "watermark_seed"
 """The registration assertion's key for the random seed behind the watermark code. It is never a generator's seed."""
 CONTENT: Final = "content"

@@ -20,7 +20,7 @@ from PIL import Image
 
 from ..errors import MarkError, MissingPackageError
 from ..pixels.image import Pixels
-from .manifest import TRUSTMARKED
+from ..watermark_code import TRUSTMARKED
 from .trustmark_code import code_in, payload_of
 
 VARIANT: Final = "P"

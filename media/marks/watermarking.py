@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 from ..pixels.image import Pixels
 from ..watermark.embedding import LEAST_SIDE, check_size, embed
 from ..watermark.reading import read_whole
-from .manifest import WATERMARK
+from ..watermark_code import WATERMARK
 
 
 class Watermarks(Protocol):

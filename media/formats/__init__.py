@@ -1,0 +1,1 @@
+"""Identifies image file formats and parses their containers (chunks, JUMBF, CBOR) without decoding pixels."""
