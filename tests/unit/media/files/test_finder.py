@@ -115,9 +115,9 @@ def twice_packed():
 
 BOMBS = {
     "bytes of archives inside archives": wide,
-    "more than 3 archives": deep,
+    "(more than|at most) 3": deep,
     "members that do not overlap": lambda: repeated(2),
-    "do not overlap, but has 5000 in": lambda: repeated(5_000),
+    "do not overlap, (but has|got) 5000 in": lambda: repeated(5_000),
     "files in archives inside archives": lambda: packed({"a.zip": repeated(100_000)}),
     "a list of files of at most": lambda: packed({"a.zip": repeated(400_000)}),
     "bytes unpacked from archives inside archives": twice_packed,

@@ -165,14 +165,14 @@ def test_a_command_signs_and_one_with_another_key_is_refused(tmp_path: Path) -> 
     sign = ["openssl", "dgst", "-sha256", "-sign"]
     with marker(command=[*sign, tmp_path / "Example GmbH.pem"]) as mark:
         assert read_marks(mark(picture()), roots=chain().root)["manifest"]["state"] == "trusted"
-    another = "expected a signature by the key of Example GmbH's certificate"
+    another = "not a signature by the key of Example GmbH's certificate"
     with marker(command=[*sign, tmp_path / "Other AG.pem"]) as mark, pytest.raises(MarkError, match=another):
         mark(picture())
 
 
 def test_a_command_that_fails_is_named_with_its_words() -> None:
     for command, words in (
-        ([sys.executable, "-Ic", "exit('no such slot')"], "failed with exit code 1: got no such slot"),
+        ([sys.executable, "-Ic", "exit('no such slot')"], "failed with exit code 1: no such slot"),
         (["/no/such/program"], "No such file"),
     ):
         with marker(command=command) as mark, pytest.raises(MarkError, match=words):
