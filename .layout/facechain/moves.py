@@ -345,6 +345,36 @@ PARTED: Final[dict[str, tuple[str, ...]]] = {
 """Old path of a module whose names are in several modules now."""
 
 RENAMED: Final[dict[str, dict[str, str]]] = {
+    "gan.anonymizer.examples": {
+        "DETECTOR_SIDE": "gan.anonymizer.fairface:DETECTOR_SIDE",
+        "DETECTOR_MARGIN": "gan.anonymizer.fairface:DETECTOR_MARGIN",
+    },
+    "gan.anonymizer.steps": {
+        "FITTED_FACES": "gan.anonymizer.sampler:FITTED_FACES",
+        "WEIGHTS": "PAINTER_WEIGHTS",
+    },
+    "gan.anonymizer.training": {
+        "SAMPLES_FILE": "gan.anonymizer.runs:SAMPLES_FILE",
+        "SAMPLE_FACES": "gan.anonymizer.runs:SAMPLE_FACES",
+        "UNLABELLED_SHARE": "gan.anonymizer.batches:UNLABELLED_SHARE",
+    },
+    "media.anonymization.face_crop": {
+        "WINDOW": "media.anonymization.model_v1:WINDOW",
+        "CHEEKS": "media.anonymization.model_v1:CHEEKS",
+        "measure_tone": "media.anonymization.skin_tone:measure_tone",
+        "without_face": "media.anonymization.model_v1:without_face",
+    },
+    "media.anonymization.painter": {
+        "PROBE_FILE": "media.anonymization.onnx_network:PROBE_FILE",
+        "PAINTER_FILE": "media.anonymization.onnx_network:PAINTER_FILE",
+        "MAX_FILE_BYTES": "media.anonymization.onnx_network:MAX_FILE_BYTES",
+        "BACKDROPS_FILE": "media.anonymization.model_v1:BACKDROPS_FILE",
+        "CODE": "media.anonymization.model_v1:CODE",
+        "CODE_SPREAD": "media.anonymization.model_v1:CODE_SPREAD",
+        "EMPHASIS": "media.anonymization.model_v1:EMPHASIS",
+        "NEAREST_BACKDROPS": "media.anonymization.model_v1:NEAREST_BACKDROPS",
+    },
+    "media.anonymization.replacement": {"CHIN_ROWS": "media.anonymization.model_v1:CHIN_ROWS"},
     "node.api.base.objects": {"FOLDER_MODE": "node.pictures.hashed_files:FOLDER_MODE"},
     "node.explorer.rendering": {"SHORT_CHARACTERS": "media.verdict.wording:SHORT_CHARACTERS"},
     "cli.client": {"NodeClient": "NodeApi"},

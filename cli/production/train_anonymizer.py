@@ -1,4 +1,4 @@
-"""`facechain train-anonymizer`: the model of `facechain anonymize`, from a data set of aligned faces."""
+"""`facechain train-anonymizer` trains the model of `facechain anonymize`, from FairFace or from aligned faces."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -13,8 +13,8 @@ from ..common.producer_options import show
 @click.command(
     "train-anonymizer",
     epilog=examples(
-        "facechain train-anonymizer celeba64.zip --out model",
-        "facechain train-anonymizer celeba64.zip --out model --resume",
+        "facechain train-anonymizer fairface/ --out model",
+        "facechain train-anonymizer fairface/ --out model --resume",
         "facechain train-anonymizer faces/ --out trial --steps 1000 --probe-steps 500 --detector yunet.onnx",
     ),
 )
@@ -35,6 +35,11 @@ from ..common.producer_options import show
     help="Steps of the network that estimates pose and attributes.",
 )
 @click.option(
+    "--enlarger-steps",
+    type=click.IntRange(1),
+    help="Steps of the last stage, which adds the fine detail.  [default: as many as --steps]",
+)
+@click.option(
     "--seed", type=click.IntRange(0, 2**63 - 1), default=0, help="Decides initial weights, order and noise."
 )
 @click.option(
@@ -43,7 +48,7 @@ from ..common.producer_options import show
 @click.option(
     "--detector",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="YuNet's file, which labels each face's pose. [default: from huggingface.co]",
+    help="YuNet's file, which aligns the faces and labels their pose. [default: from huggingface.co]",
 )
 @json_option
 def train_anonymizer(
@@ -52,6 +57,7 @@ def train_anonymizer(
     out: Path,
     steps: int,
     probe_steps: int,
+    enlarger_steps: int | None,
     seed: int,
     resume: bool,
     detector: Path | None,
@@ -59,19 +65,30 @@ def train_anonymizer(
 ) -> None:
     """Train the networks that replace faces in photographs.
 
-    DATA is a folder or zip of face crops that are aligned like CelebA's. Its labels.csv has the columns file and identity,
-    and 0 or 1 in Smiling, Male, Eyeglasses and Young for at least some faces. The default run takes about an hour on one
-    core and needs the extra 'onnx'. Every 500 steps it writes a checkpoint, and then samples.png shows the progress.
+    DATA is a folder or zip with FairFace as it is published: its folder train and its table of labels. It may instead hold
+    face crops that are aligned like CelebA's, with a labels.csv that has the columns file and identity, and 0 or 1 in
+    Smiling, Male, Eyeglasses and Young for at least some faces.
+
+    The default run takes about two and a half hours on one core and needs the extra 'onnx'. Every 500 steps it writes a
+    checkpoint, and samples.png shows the progress.
     """
     from ...gan.anonymizer import runs
     from ...media.anonymization import open_detector
 
     def progress(done: int, losses: Mapping[str, float]) -> None:
         figures = ", ".join(f"{name} {loss:.3f}" for name, loss in losses.items())
-        say(f"step {done:,} of {probe_steps + steps:,}; losses: {figures}")
+        say(f"step {done:,} of {probe_steps + steps + (enlarger_steps or steps):,}; losses: {figures}")
 
     network = open_detector(detector).network
     record = runs.train_anonymizer(
-        data, out, network, steps=steps, probe_steps=probe_steps, seed=seed, resume=resume, progress=progress
+        data,
+        out,
+        network,
+        steps=steps,
+        probe_steps=probe_steps,
+        enlarger_steps=enlarger_steps,
+        seed=seed,
+        resume=resume,
+        progress=progress,
     )
     show(record, as_json=as_json)

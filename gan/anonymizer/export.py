@@ -1,80 +1,50 @@
-"""Writes trained networks as the files that `media.anonymization.painter.FacePainter` reads."""
+"""Writes trained networks as a model folder that `FacePainter` reads."""
 
 from __future__ import annotations
 
 import importlib.util
 import io
+import json
 import warnings
 from pathlib import Path
 from typing import Final
 
-import cv2
 import numpy as np
 import torch
-from torch import nn
+from torch import Tensor, nn
 
-from ...media.anonymization.face_crop import (
-    MASK,
-    SIDE,
-    TONE,
-    VALUES,
-    Floats,
-    enlarged,
-    measure_tone,
-    painter_inputs,
-    to_planes,
-)
-from ...media.anonymization.painter import BACKDROPS_FILE, CODE, PAINTER_FILE, PROBE_FILE
+from ...media.anonymization.face_crop import VALUES
+from ...media.anonymization.model_v2 import CODE, FORMAT, FORMAT_FILE
+from ...media.anonymization.onnx_network import PAINTER_FILE, PROBE_FILE
 from ...media.files.writing import write_file
-from ..device import open_device
 from ..errors import MissingPackageError
-from ..faces.embedded import open_generator
-from ..faces.generation import Renderer
-from .networks import Painter, Probe
-from .training import estimate
+from .networks import Probe
+from .sampler import FaceSampler
 
 OPSET: Final = 13
-"""What OpenCV 4.10 reads."""
-BACKDROPS: Final = 320
+"""The newest ONNX operator set that OpenCV 4.10 reads."""
 
 
 def require_onnx() -> None:
-    """Raise `MissingPackageError` unless the export can run, which should be known before an hour of training."""
+    """Raise `MissingPackageError` unless the export can run, so that this is known before hours of training."""
     if importlib.util.find_spec("onnx") is None:
         raise MissingPackageError(
             "the package onnx is not installed", hint="pip install 'facechain-node[onnx]'"
         )
 
 
-def export_networks(probe: Probe, painter: Painter, folder: Path) -> None:
-    """Write both networks, for one crop at a time and with float16 weights."""
-    crops = np.zeros((1, SIDE, SIDE, 3), dtype=np.uint8)
-    given = painter_inputs(crops, np.zeros((1, len(VALUES)), dtype=np.float32))
-    write_file(folder / PROBE_FILE, _to_onnx(probe, {"crops": to_planes(crops)}))
+def export_networks(probe: Probe, sampler: FaceSampler, folder: Path) -> None:
+    """Write both networks, for one face at a time and with float16 weights."""
+    face = torch.zeros(1, 3, 48, 40)
+    write_file(folder / PROBE_FILE, _to_onnx(probe, faces=face))
     write_file(
-        folder / PAINTER_FILE, _to_onnx(painter, given | {"code": np.zeros((1, CODE), dtype=np.float32)})
+        folder / PAINTER_FILE,
+        _to_onnx(sampler, values=torch.zeros(1, len(VALUES)), code=torch.zeros(1, CODE), background=face),
     )
+    write_file(folder / FORMAT_FILE, json.dumps({"format": FORMAT}).encode() + b"\n")
 
 
-def export_backdrops(probe: Probe, folder: Path, *, count: int = BACKDROPS) -> None:
-    """Write images of the embedded generator, with their steering values and without their faces."""
-    renderer = Renderer(open_generator(None)[0], seed=bytes(32), device=open_device("cpu", bf16=False))
-    images = np.stack([image for _, image in renderer.render(range(2 * count))])
-    # The generator's failures have green or magenta patches, which the half with the least of them is free of.
-    tint = np.abs(images @ np.array([1.0, -2.0, 1.0]))
-    images = images[np.quantile(tint, 0.95, axis=(1, 2)).argsort()[:count]]
-    crops = np.stack([enlarged(image) for image in images])
-    values = estimate(probe, crops)
-    values[:, TONE] = measure_tone(crops)
-    # A rim of the face stays, because enlarging would spread a blank over the edge of the mask.
-    step = SIDE // images.shape[1]
-    images[:, cv2.erode(MASK.astype(np.uint8), np.ones((9, 9), np.uint8))[::step, ::step] > 0] = 128
-    file = io.BytesIO()
-    np.savez_compressed(file, images=images, values=values)
-    write_file(folder / BACKDROPS_FILE, file.getvalue())
-
-
-def _to_onnx(network: nn.Module, inputs: dict[str, Floats]) -> bytes:
+def _to_onnx(network: nn.Module, **inputs: Tensor) -> bytes:
     import onnx
 
     file = io.BytesIO()
@@ -83,7 +53,7 @@ def _to_onnx(network: nn.Module, inputs: dict[str, Floats]) -> bytes:
         warnings.simplefilter("ignore", DeprecationWarning)
         torch.onnx.export(
             network,
-            tuple(map(torch.from_numpy, inputs.values())),
+            tuple(inputs.values()),
             file,  # type: ignore[arg-type]
             input_names=list(inputs),
             opset_version=OPSET,

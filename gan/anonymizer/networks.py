@@ -1,7 +1,11 @@
 """The networks of the face anonymizer.
 
-`Probe` and `Painter` are exported. `Encoder` and `Critic` see real faces and exist only during training: the painter is
-the decoder of a conditional variational autoencoder, sharpened by a critic (Larsen et al. 2016).
+`Probe` estimates the steering values of a real face. `Painter` paints a small face from those values and a random code, and
+`Enlarger` adds the detail. These three are exported. `Encoder` and `Critic` exist only during training: the painter is the
+decoder of a conditional variational autoencoder, and in the last stage painter and enlarger together are the generator of a GAN.
+
+Faces are 48 x 40 pixels (`face_crop.FACE`). Painted colours are relative to the skin's colour, with 0 for equal, so that rare
+skin tones are as easy to paint as common ones.
 """
 
 from __future__ import annotations
@@ -13,155 +17,174 @@ import torch
 from torch import Tensor, nn
 from torch.nn import functional
 
-from ...media.anonymization.face_crop import MASK, VALUES, WINDOW
-from ...media.anonymization.painter import CODE
+from ...media.anonymization.blending import FADE
+from ...media.anonymization.face_crop import DETAIL, VALUES
+from ...media.anonymization.model_v2 import CODE
 
+CONDITIONS: Final = len(VALUES) + 1
+"""The scaled steering values, and how sharp the photograph is, from -1 to 1."""
 STYLE: Final = 256
 LEAK: Final = 0.2
-CONTEXT_WIDTHS: Final = (24, 48, 64, 64)
-"""Channels at 24, 12, 6 and 3 pixels."""
-PAINT_WIDTHS: Final = (128, 80, 48)
-"""Channels at 6, 12 and 24 pixels."""
-
-
-def window_mask() -> Tensor:
-    """The mask inside the window, (1, 1, 48, 48) of 0 and 1."""
-    return torch.from_numpy(MASK[WINDOW]).float()[None, None]
+PAINT_WIDTHS: Final = (160, 96, 48)
+"""The painter's channels at 6 x 5, 12 x 10 and 24 x 20 pixels."""
+_CELLS: Final = 6 * 5
 
 
 def _activated(layer: nn.Conv2d | nn.Linear) -> nn.Sequential:
     nn.init.kaiming_normal_(layer.weight, a=LEAK)
-    return nn.Sequential(layer, nn.LeakyReLU(LEAK))
+    return nn.Sequential(layer, nn.LeakyReLU(LEAK, inplace=True))
 
 
-def _halvings(*widths: int) -> nn.Sequential:
+def _same(before: int, after: int) -> nn.Sequential:
+    return _activated(nn.Conv2d(before, after, 3, 1, 1))
+
+
+def _halvings(*widths: int) -> list[nn.Module]:
     """Kernels of 4 cover every pixel equally often; kernels of 3 would leave a checkerboard in the gradients."""
-    return nn.Sequential(*(_activated(nn.Conv2d(a, b, 4, 2, 1)) for a, b in pairwise(widths)))
+    return [_activated(nn.Conv2d(a, b, 4, 2, 1)) for a, b in pairwise(widths)]
+
+
+def _resized(images: Tensor, factor: float) -> Tensor:
+    return functional.interpolate(images, scale_factor=factor, mode="bilinear")
 
 
 class Probe(nn.Module):
-    """Crops (N, 3, 64, 64), with or without their face, to estimates (N, 10) of the scaled steering values.
+    """Estimates the steering values (N, 10) of faces (N, 3, 48, 40), in the form that `read_estimates` takes."""
 
-    The columns of the attributes are logits.
+    def __init__(self) -> None:
+        super().__init__()
+        self.stages = nn.ModuleList()
+        for before, width, depth in ((3, 24, 1), (24, 48, 1), (48, 96, 2)):
+            layers = [nn.Conv2d(before, width, 4, 2, 1, bias=False)]
+            layers += [nn.Conv2d(width, width, 3, 1, 1, bias=False) for _ in range(depth)]
+            parts = (
+                part for layer in layers for part in (layer, nn.BatchNorm2d(width), nn.ReLU(inplace=True))
+            )
+            self.stages.append(nn.Sequential(*parts))
+        self.head = nn.Sequential(
+            nn.Flatten(),
+            nn.Linear(96 * _CELLS, 128),
+            nn.BatchNorm1d(128),
+            nn.ReLU(),
+            nn.Linear(128, len(VALUES)),
+        )
+
+    def features(self, faces: Tensor) -> list[Tensor]:
+        """Return the output of each stage, from fine to coarse. The painter's perceptual loss compares them."""
+        outputs = [faces]
+        for stage in self.stages:
+            outputs.append(stage(outputs[-1]))
+        return outputs[1:]
+
+    def forward(self, faces: Tensor) -> Tensor:
+        return cast("Tensor", self.head(self.features(faces)[-1]))
+
+
+class _Level(nn.Module):
+    """Two convolutions at one resolution, modulated by the style vector."""
+
+    def __init__(self, before: int, width: int, scale: int) -> None:
+        super().__init__()
+        self._is_first = scale == 1
+        self.narrow = nn.Conv2d(before, width, 1)
+        self.position = nn.Parameter(torch.zeros(1, width, 6 * scale, 5 * scale))
+        self.gain, self.shift = nn.Linear(STYLE, width), nn.Linear(STYLE, width)
+        self.first, self.second = _same(width, width), _same(width, width)
+
+    def forward(self, state: Tensor, style: Tensor) -> Tensor:
+        state = self.narrow(state)
+        state = (state if self._is_first else _resized(state, 2)) + self.position
+        gain, shift = (
+            layer(style).reshape(-1, self.gain.out_features, 1, 1) for layer in (self.gain, self.shift)
+        )
+        return cast("Tensor", state + self.second(self.first(state) * (0.5 + 0.3 * gain) + shift))
+
+
+class Painter(nn.Module):
+    """Paints faces from conditions (N, CONDITIONS) and codes (N, CODE). It is given no pixels.
+
+    Its faces look straight ahead or to the right, which halves the poses to learn; the others are mirror images.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        layers: list[nn.Module] = []
-        for a, b, stride in (
-            (3, 16, 2),
-            (16, 32, 2),
-            (32, 32, 1),
-            (32, 64, 2),
-            (64, 64, 1),
-            (64, 96, 2),
-        ):
-            layers += [nn.Conv2d(a, b, 3, stride, 1, bias=False), nn.BatchNorm2d(b), nn.ReLU()]
-        self.body = nn.Sequential(*layers)
-        self.head = nn.Sequential(nn.Flatten(), nn.Linear(96 * 16, 96), nn.ReLU(), nn.Linear(96, len(VALUES)))
-
-    def forward(self, crops: Tensor) -> Tensor:
-        """The estimates."""
-        return cast("Tensor", self.head(self.body(crops)))
-
-
-class _Level(nn.Module):
-    """Two convolutions at one resolution, over the coarser level and the surroundings, modulated by the style."""
-
-    def __init__(self, width: int, context_width: int, side: int) -> None:
-        super().__init__()
-        self.context = nn.Conv2d(context_width, width, 1)
-        self.position = nn.Parameter(torch.zeros(1, width, side, side))
-        self.gain, self.shift = nn.Linear(STYLE, width), nn.Linear(STYLE, width)
-        self.first, self.second = (_activated(nn.Conv2d(width, width, 3, 1, 1)) for _ in range(2))
-
-    def forward(self, state: Tensor, context: Tensor, style: Tensor) -> Tensor:
-        state = self.first(state + self.context(context) + self.position)
-        gain, shift = (
-            layer(style).reshape(-1, self.gain.out_features, 1, 1) for layer in (self.gain, self.shift)
+        self.style = nn.Sequential(
+            _activated(nn.Linear(CONDITIONS + CODE, STYLE)), _activated(nn.Linear(STYLE, STYLE))
         )
-        return cast("Tensor", state + 0.5 * self.second(state * (1 + gain) + shift))
+        self.start = nn.Linear(STYLE, 64 * _CELLS)
+        self.levels = nn.ModuleList(map(_Level, (64, *PAINT_WIDTHS), PAINT_WIDTHS, (1, 2, 4)))
+        self.finish = nn.Conv2d(PAINT_WIDTHS[-1], 16, 3, 1, 1)
+
+    def forward(self, conditions: Tensor, code: Tensor) -> tuple[Tensor, Tensor, Tensor]:
+        """Return the colours (N, 3, 48, 40), the opacity (N, 1, 48, 40) and the features behind them."""
+        style = self.style(torch.cat([conditions, code], 1))
+        state = self.start(style).reshape(-1, 64, 6, 5).contiguous(memory_format=torch.channels_last)
+        for level in self.levels:
+            state = level(state, style)
+        planes = functional.pixel_shuffle(self.finish(state), 2)
+        return 0.2 * planes[:, :3], torch.sigmoid(planes[:, 3:] + 3), state
 
 
-class Painter(nn.Module):
-    """Paints the window (N, 3, 48, 48) from `face_crop.painter_inputs` and a code (N, CODE)."""
+class Enlarger(nn.Module):
+    """Lays the painter's face over a background (N, 3, 48, 40) and enlarges the result `DETAIL` times.
 
-    outside: Tensor
+    It is shallow on purpose: the background can shape the rim of the mask, and cannot reach eyes, nose and mouth.
+    """
+
+    fade: Tensor
 
     def __init__(self) -> None:
         super().__init__()
-        self.register_buffer("outside", 1 - window_mask(), persistent=False)
-        self.down = _halvings(3, *CONTEXT_WIDTHS)
-        self.summary = _activated(nn.Linear(CONTEXT_WIDTHS[-1] * 9, 128))
-        self.style = nn.Sequential(
-            _activated(nn.Linear(128 + len(VALUES) + CODE, STYLE)), _activated(nn.Linear(STYLE, STYLE))
-        )
-        self.start = nn.Linear(STYLE, 64 * 36)
-        self.widen = nn.ModuleList(nn.Conv2d(a, b, 1) for a, b in pairwise((64, *PAINT_WIDTHS)))
-        self.levels = nn.ModuleList(map(_Level, PAINT_WIDTHS, CONTEXT_WIDTHS[2::-1], (6, 12, 24)))
-        self.finish = nn.Sequential(nn.Conv2d(PAINT_WIDTHS[-1], 12, 3, 1, 1), nn.PixelShuffle(2))
+        self.register_buffer("fade", torch.from_numpy(FADE)[None, None], persistent=False)
+        self.halved = nn.Conv2d(3, PAINT_WIDTHS[-1], 4, 2, 1)
+        self.coarse = nn.Sequential(_same(PAINT_WIDTHS[-1], 48), _same(48, 48), nn.Conv2d(48, 32, 1))
+        self.colours = nn.Conv2d(3, 32, 3, 1, 1)
+        self.position = nn.Parameter(0.3 * torch.randn(1, 32, 48, 40))
+        self.fine = nn.Sequential(_same(32, 32), _same(32, 32))
+        self.finish = nn.Conv2d(32, 3 * DETAIL**2, 3, 1, 1)
+        nn.init.zeros_(self.finish.weight)
+        nn.init.zeros_(cast("Tensor", self.finish.bias))
 
-    def look(self, surroundings: Tensor, skin: Tensor, values: Tensor) -> tuple[list[Tensor], Tensor]:
-        """Features of the surroundings from fine to coarse, and one vector of them and the values."""
-        seen = [2 * (surroundings - skin) * self.outside]
-        for layer in self.down:
-            seen.append(layer(seen[-1]))
-        return seen[1:-1], torch.cat([self.summary(seen[-1].flatten(1)), values], 1)
-
-    def draw(self, features: list[Tensor], known: Tensor, skin: Tensor, code: Tensor) -> Tensor:
-        """The window, as a difference from the skin tone, so that rare tones are as easy as common ones."""
-        style = self.style(torch.cat([known, code], 1))
-        state = self.start(style).reshape(-1, 64, 6, 6).contiguous(memory_format=torch.channels_last)
-        for number, (widen, level) in enumerate(zip(self.widen, self.levels, strict=True)):
-            state = widen(state)
-            if number:
-                state = functional.interpolate(state, scale_factor=2.0)
-            state = level(state, features[-1 - number], style)
-        return cast("Tensor", skin + 0.25 * self.finish(state))
-
-    @torch.no_grad()
-    def transform_codes(self, mixing: Tensor, centre: Tensor) -> None:
-        """From now on, paint what the code `mixing @ code + centre @ (values, 1)` painted before."""
-        layer = cast("nn.Linear", self.style.get_submodule("0.0"))
-        of_values, of_code = layer.weight[:, -CODE - len(VALUES) : -CODE], layer.weight[:, -CODE:]
-        of_values += of_code @ centre[:, :-1]
-        layer.bias.add_(of_code @ centre[:, -1])
-        of_code.copy_(of_code @ mixing)
-
-    def forward(self, surroundings: Tensor, skin: Tensor, values: Tensor, code: Tensor) -> Tensor:
-        """The painted window; only its pixels inside the mask mean anything."""
-        return self.draw(*self.look(surroundings, skin, values), skin, code)
+    def forward(self, background: Tensor, colours: Tensor, opacity: Tensor, features: Tensor) -> Tensor:
+        small = background + opacity * self.fade * (colours - background)
+        coarse = self.coarse(0.5 * features + self.halved(4 * small))
+        state = _resized(coarse, 2) + self.colours(4 * small) + self.position
+        detail = functional.pixel_shuffle(self.finish(state + self.fine(state)), DETAIL)
+        return _resized(small, DETAIL) + 0.1 * detail
 
 
 class Encoder(nn.Module):
-    """The code of a real face: what the painter needs besides what it knows, as mean and log variance."""
+    """Computes the code of a real face, as mean and log variance: what the painter needs besides the conditions."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.body = _halvings(3, 24, 48, 64, 64)
+        self.body = nn.Sequential(*_halvings(3, 32, 64, 96), _same(96, 64), nn.Flatten())
         self.head = nn.Sequential(
-            _activated(nn.Linear(64 * 9 + 128 + len(VALUES), 256)), nn.Linear(256, 2 * CODE)
+            _activated(nn.Linear(64 * _CELLS + CONDITIONS, 384)), nn.Linear(384, 2 * CODE)
         )
 
-    def forward(self, faces: Tensor, known: Tensor) -> tuple[Tensor, ...]:
-        """`known` is the vector of `Painter.look`."""
-        return tuple(self.head(torch.cat([self.body(faces).flatten(1), known], 1)).chunk(2, dim=1))
+    def forward(self, faces: Tensor, conditions: Tensor) -> tuple[Tensor, Tensor]:
+        mean, log_variance = self.head(torch.cat([self.body(2 * faces), conditions], 1)).chunk(2, dim=1)
+        return mean, log_variance - 2
 
 
 class Critic(nn.Module):
-    """Scores how real a window looks, in patches and as a whole face with the given values."""
+    """Scores how real an enlarged face looks: in patches of three sizes, and as a whole face with given conditions."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.body = _halvings(3, 32, 64, 96, 96)
-        self.patches = nn.ModuleList([nn.Conv2d(64, 1, 1), nn.Conv2d(96, 1, 1)])
-        self.whole = nn.Sequential(_activated(nn.Linear(96 * 9, 128)), nn.Linear(128, 1 + len(VALUES)))
+        first = nn.Sequential(nn.PixelUnshuffle(DETAIL), _activated(nn.Conv2d(3 * DETAIL**2, 32, 2, 1, 1)))
+        self.body = nn.ModuleList([first, *_halvings(32, 48, 80, 112)])
+        self.heads = nn.ModuleList(nn.Conv2d(width, 1, 1) for width in (48, 80, 112))
+        self.whole = nn.Sequential(
+            nn.Flatten(), _activated(nn.Linear(112 * _CELLS, 96)), nn.Linear(96, 1 + CONDITIONS)
+        )
 
-    def forward(self, windows: Tensor, values: Tensor) -> tuple[list[Tensor], list[Tensor]]:
-        """Scores of each head, and the features of each layer."""
-        seen = [windows]
+    def forward(self, faces: Tensor, conditions: Tensor) -> tuple[list[Tensor], list[Tensor]]:
+        """Return the scores of each head and the features of each layer. Fine detail is amplified first."""
+        outputs = [4 * faces - 2 * _resized(functional.avg_pool2d(faces, DETAIL), DETAIL)]
         for layer in self.body:
-            seen.append(layer(seen[-1]))
-        whole = self.whole(seen[-1].flatten(1))
-        scores = [head(features) for head, features in zip(self.patches, seen[2:4], strict=True)]
-        return [*scores, whole[:, 0] + 0.3 * (whole[:, 1:] * values).sum(dim=1)], seen[1:]
+            outputs.append(layer(outputs[-1]))
+        scores = [head(features) for head, features in zip(self.heads, outputs[2:], strict=True)]
+        whole = self.whole(outputs[-1])
+        return [*scores, 0.3 * whole[:, 0] + 0.1 * (whole[:, 1:] * conditions).sum(dim=1)], outputs[1:]

@@ -1,26 +1,31 @@
-"""From a data set to a finished model folder: labels, training, export, and a record of the run."""
+"""Turns a data set into a finished model folder: labels, training, export, and a record of the run."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
-from ...media.anonymization.face_crop import ATTRIBUTES, VALUES, Crops, Floats
+from ...media.anonymization.face_crop import AGE, BINARY, CROP, VALUES
 from ...media.anonymization.painter import FacePainter
 from ...media.files.writing import write_file
 from ..allocator import keep_large_blocks
-from ..errors import DatasetError
+from ..faces.sheets import sample_grid
 from ..model.checkpoints import state_to_resume
 from ..training.run_lock import held
-from .examples import Network, label, open_split, read_attributes
-from .export import export_backdrops, export_networks, require_onnx
+from .examples import Examples, open_training_data
+from .export import export_networks, require_onnx
+from .fairface import Network
+from .sampler import FaceSampler
 from .training import Plan, Progress, Training
 
 RECORD_FILE: Final = "training.json"
+SAMPLES_FILE: Final = "samples.png"
+SAMPLE_FACES: Final = 12
 
 
 def train_anonymizer(
@@ -30,16 +35,17 @@ def train_anonymizer(
     *,
     steps: int,
     probe_steps: int,
+    enlarger_steps: int | None = None,
     seed: int = 0,
     resume: bool = False,
     progress: Progress = lambda _done, _losses: None,
 ) -> dict[str, object]:
-    """Train on a folder or zip of aligned faces and write the model into `out`; returns the record written with it.
+    """Train on FairFace or on aligned crops, write the model into `out`, and return the record written with it.
 
-    Held-out people are never looked at. Validation people appear on the sample sheet and in the probe's accuracy only.
+    Held-out faces are never used. Validation faces appear only on the sample sheet and in the probe's accuracy.
 
     Raises:
-        ConfigError: `out` is in use, or holds a run without `resume`, or none or another one with it.
+        ConfigError: `out` is in use, holds a run although `resume` is not set, or holds no matching run although it is.
         DatasetError: the data cannot be read, has too few people, or lacks attributes.
         MissingPackageError: onnx is not installed.
     """
@@ -47,38 +53,56 @@ def train_anonymizer(
     keep_large_blocks()
     with held(out):
         state = state_to_resume(out, resume=resume)
-        split = open_split(data)
-        if not len(split.training) or not len(split.validation):
-            raise DatasetError(
-                f"{data} has too few people to set some aside for validation", hint="use at least a hundred"
-            )
+        faces = open_training_data(data, detector)
         plan = Plan(
-            probe_steps=probe_steps, painter_steps=steps, seed=seed, data_digest=split.training.digest
+            probe_steps=probe_steps,
+            painter_steps=steps,
+            enlarger_steps=enlarger_steps or steps,
+            seed=seed,
+            data_digest=faces.digest,
         )
         training = Training(plan, out, state)
-        taught, checked = (
-            (faces.images, label(faces.images, read_attributes(data, faces), detector))
-            for faces in (split.training, split.validation)
-        )
-        export_networks(training.probe, training.run(*taught, checked, progress), out)
-        export_backdrops(training.probe, out)
-        painter = FacePainter(out)
+        examples = training.train_probe(faces.training, progress)
+
+        def show_progress(done: int, losses: Mapping[str, float]) -> None:
+            _write_samples(export_model(training, examples, out), faces.validation, out)
+            progress(done, losses)
+
+        training.train_painter(examples, show_progress)
+        painter = export_model(training, examples, out)
         record = asdict(plan) | {
-            "training_faces": len(split.training),
-            "validation_faces": len(split.validation),
-            "held_out_faces": len(split.held_out),
+            "training_faces": len(examples.crops),
+            "validation_faces": len(faces.validation.crops),
+            "held_out_faces": faces.held_out_faces,
             "processor_seconds": round(training.processor_seconds),
-            **_probe_accuracy(painter, *checked),
+            **probe_accuracy(painter, faces.validation),
             "model_digest": painter.digest,
         }
         write_file(out / RECORD_FILE, json.dumps(record, indent=2).encode() + b"\n")
     return record
 
 
-def _probe_accuracy(painter: FacePainter, crops: Crops, values: Floats) -> dict[str, float]:
-    """For each attribute, the share of the labelled crops on which the exported probe agrees with the label."""
-    found = painter.describe(crops)[:, ATTRIBUTES].round()
+def export_model(training: Training, examples: Examples, out: Path) -> FacePainter:
+    """Write the networks as they are now into a model folder, and open it."""
+    export_networks(training.probe, FaceSampler(training, examples), out)
+    return FacePainter(out)
+
+
+def probe_accuracy(painter: FacePainter, examples: Examples) -> dict[str, float]:
+    """Return for each attribute the share of labelled faces that the probe gets right; for age, within one group."""
+    described, labels = painter.describe(examples.crops[:, *CROP]), examples.values
+    right = np.column_stack(
+        [described[:, BINARY].round() == labels[:, BINARY].round(), np.abs(described - labels)[:, AGE] <= 0.5]
+    )
+    shares = right.sum(axis=0) / np.isfinite(labels[:, BINARY.start :]).sum(axis=0)
     return {
-        f"{name}_accuracy": round(float((guesses == labels).sum() / np.isfinite(labels).sum()), 3)
-        for name, guesses, labels in zip(VALUES[ATTRIBUTES], found.T, values[:, ATTRIBUTES].T, strict=True)
+        f"{name}_accuracy": round(float(share), 3)
+        for name, share in zip(VALUES[BINARY.start :], shares, strict=True)
     }
+
+
+def _write_samples(painter: FacePainter, examples: Examples, out: Path) -> None:
+    """Write a row of real faces above three rows of replacements."""
+    crops, rng = examples.crops[:SAMPLE_FACES, *CROP], np.random.default_rng(0)
+    rows = [crops, *(painter.replace(crops, rng=rng) for _ in range(3))]
+    write_file(out / SAMPLES_FILE, sample_grid(np.concatenate(rows), columns=len(crops)))

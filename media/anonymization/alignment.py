@@ -24,6 +24,8 @@ LANDMARKS: Final[Array] = TEMPLATE.astype(float) @ (1, 1j)
 """Of the aligned crop: eyes, nose and mouth corners."""
 _MIDDLE: Final = complex(LANDMARKS.mean())
 _FIT: Final[Array] = np.linalg.pinv((LANDMARKS - _MIDDLE)[:, None])[0]
+_EYES_TO_MOUTH: Final[Array] = np.array([-0.5, -0.5, 0, 0.5, 0.5])
+_PROFILE_SCALE: Final = 0.95 / abs(_EYES_TO_MOUTH @ LANDMARKS)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,8 +37,13 @@ class Placement:
 
     @classmethod
     def fit(cls, landmarks: Array, *, min_scale: float = 0.0) -> Placement:
-        """Return the transform that brings the crop's landmarks closest to those of a face, by least squares."""
+        """Return the transform that brings the crop's landmarks closest to those of a face, by least squares.
+
+        The landmarks of a turned head lie close together and would give too small a crop. The distance from the eyes to
+        the mouth does not shrink, so it sets a lower limit to the scale.
+        """
         step = complex(_FIT @ landmarks) or 1
+        min_scale = max(min_scale, _PROFILE_SCALE * abs(complex(_EYES_TO_MOUTH @ landmarks)))
         step *= max(1.0, min_scale / abs(step))
         return cls(origin=complex(landmarks.sum()) / len(landmarks) - step * _MIDDLE, step=step)
 
@@ -66,11 +73,16 @@ class Placement:
         """Return the placement of a crop that has `margin` more pixels on each side."""
         return Placement(origin=self.origin - self.step * margin * (1 + 1j), step=self.step)
 
+    def enlarged(self, factor: int) -> Placement:
+        """Return the placement of a crop that shows the same area with `factor` times as many pixels along each side."""
+        step = self.step / factor
+        return Placement(origin=self.origin + (step - self.step) / 2 * (1 + 1j), step=step)
+
     def bounds(self, side: int, image: Array) -> Box:
         """Return the part of an image that a square crop touches."""
         return enclosing(self.to_image(np.array([0, 1, 1j, 1 + 1j]) * (side + 1) - (1 + 1j)), image)
 
-    def cut(self, image: Array, side: int) -> Array:
+    def cut(self, image: Array, side: int, *, interpolation: int = cv2.INTER_LINEAR) -> Array:
         """Return a square crop, shrunk without aliasing. Beyond the image's edges, they are repeated."""
         left, top, right, bottom = self.bounds(side, image)
         part, matrix = image[top:bottom, left:right], self._matrix(left, top)
@@ -81,7 +93,7 @@ class Placement:
             matrix[:, 2] += 0.5
             matrix *= (smaller / sides)[:, None]
             matrix[:, 2] -= 0.5
-        flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+        flags = interpolation | cv2.WARP_INVERSE_MAP
         return cv2.warpAffine(part, matrix, (side, side), flags=flags, borderMode=cv2.BORDER_REPLICATE)
 
     def spread(self, crop: Array, box: Box, *, interpolation: int = cv2.INTER_LINEAR) -> Array:

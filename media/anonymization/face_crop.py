@@ -1,4 +1,4 @@
-"""The aligned face crop: its size and landmarks, the part that is replaced, and the values that steer the new face.
+"""Defines the aligned face crop: its size and landmarks, the mask that is replaced, and the values that steer a new face.
 
 Training and replacement share these definitions, so a change here needs a newly trained model.
 """
@@ -12,99 +12,98 @@ import numpy as np
 from numpy.typing import NDArray
 
 Crops = NDArray[np.uint8]
-"""(N, SIDE, SIDE, 3), RGB."""
+"""RGB images of shape (N, SIDE, SIDE, 3)."""
 Floats = NDArray[np.float32]
 
 SIDE: Final = 64
 TEMPLATE: Final = np.array(
     [(23.4, 33.3), (39.6, 33.3), (31.5, 43.1), (24.5, 50.1), (38.5, 50.1)], dtype=np.float32
 )
-"""YuNet's mean landmarks on aligned CelebA, made symmetric: eyes, nose and mouth corners as (x, y), left before right."""
+"""The landmarks of the crop as (x, y): left eye, right eye, nose, left and right corner of the mouth."""
 
-_Y, _X = np.mgrid[:SIDE, :SIDE]
-MASK: Final[NDArray[np.bool_]] = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
-"""True where pixels are replaced. It is the same for everyone: an outline from landmarks would show the face's shape."""
+MARGIN: Final = 6
+PADDED_SIDE: Final = SIDE + 2 * MARGIN
+"""Side of a padded crop, which adds `MARGIN` pixels all round because the mask reaches below the crop."""
+CROP: Final = (slice(MARGIN, -MARGIN),) * 2
+"""Rows and columns of the crop within a padded crop."""
 
-WINDOW: Final = (slice(16, 64), slice(8, 56))
-"""Rows and columns that the painting network works on: the mask and a margin around it."""
-CHEEKS: Final = (slice(37, 46), slice(22, 42))
-"""Rows and columns between eyes and mouth, where skin tone and light are measured."""
+_Y, _X = np.mgrid[-MARGIN : SIDE + MARGIN, -MARGIN : SIDE + MARGIN]
+PADDED_MASK: Final[NDArray[np.bool_]] = (
+    np.abs((_X - 31.5) / 19.8) ** 2.7 + np.abs((_Y - 41.7) / 24) ** 2.7 < 1
+)
+"""True where a padded crop is replaced. The mask is the same for everyone, so that it does not show a face's shape."""
+MASK: Final = PADDED_MASK[CROP]
+
+FACE: Final = (slice(18 + MARGIN, 66 + MARGIN), slice(12 + MARGIN, 52 + MARGIN))
+"""Rows and columns of a padded crop that the networks work on: the mask's bounding box of 48 x 40 pixels."""
+DETAIL: Final = 3
+"""Painted pixels per pixel of the crop, along each side. A painted face is about 105 pixels wide."""
+DETAILED_FACE: Final = tuple(slice(part.start * DETAIL, part.stop * DETAIL) for part in FACE)
 
 # name: (typical value, spread, lowest, highest, rounding step)
 _RANGES: Final = {
-    "yaw": (0.0, 2.5, -9.0, 9.0, 1.0),  # pixels that the nose is right of the eyes and mouth
-    "pitch": (0.0, 0.8, -1.6, 1.6, 0.8),  # pixels that the nose is below its usual place
-    "light": (0.0, 0.1, -0.5, 0.5, 0.05),  # (right - left) / (right + left) of the cheeks' brightness
-    "red": (180.0, 45.0, 0.0, 255.0, 5.0),  # mean colour of the cheeks
-    "green": (135.0, 45.0, 0.0, 255.0, 5.0),
-    "blue": (115.0, 45.0, 0.0, 255.0, 5.0),
+    "yaw": (0.0, 4.0, -12.0, 12.0, 1.0),  # about 10 for a profile that faces right
+    "pitch": (0.0, 1.2, -2.4, 2.4, 1.2),  # pixels that the nose is below its usual place
+    "light": (0.0, 0.1, -0.5, 0.5, 0.05),  # (right - left) / (right + left) of the skin's brightness
+    "red": (160.0, 45.0, 0.0, 255.0, 5.0),  # colour of the skin
+    "green": (115.0, 45.0, 0.0, 255.0, 5.0),
+    "blue": (95.0, 45.0, 0.0, 255.0, 5.0),
     "smile": (0.5, 0.5, 0.0, 1.0, 1 / 3),
     "male": (0.5, 0.5, 0.0, 1.0, 1.0),
     "glasses": (0.0, 0.5, 0.0, 1.0, 1.0),
-    "older": (0.5, 0.5, 0.0, 1.0, 1.0),
+    "older": (0.0, 0.5, -1.5, 1.5, 0.5),  # the age group: see AGE_GROUPS
 }
 VALUES: Final = tuple(_RANGES)
-"""The steering values, which are all that the new face takes from the real one."""
+"""Names of the steering values. They are all that a new face takes from the real one."""
+YAW, SMILE, MALE, GLASSES, AGE = map(VALUES.index, ("yaw", "smile", "male", "glasses", "older"))
 POSE: Final = slice(0, 2)
 TONE: Final = slice(2, 6)
 SKIN: Final = slice(3, 6)
 ATTRIBUTES: Final = slice(6, 10)
+BINARY: Final = slice(6, 9)
+"""Columns of the attributes that a face has or lacks: smile, male and glasses."""
+AGE_GROUPS: Final = {0: -1.5, 3: -1.0, 10: -0.5, 20: 0.0, 30: 0.5, 50: 1.0, 70: 1.5}
+"""The steering value `older` for each age group, by the age in years at which the group begins."""
 _TYPICAL, _SPREAD, _LOWEST, _HIGHEST, _STEP = np.array(list(_RANGES.values()), dtype=np.float32).T
 
 
-def measure_tone(crops: Crops) -> Floats:
-    """Light and skin tone, (N, 4): the `TONE` columns of the steering values."""
-    cheeks = crops[:, *CHEEKS].astype(np.float32)
-    left, right = (half.mean(axis=(1, 2, 3)) for half in np.split(cheeks, 2, axis=2))
-    return np.column_stack([(right - left) / (right + left + 1), cheeks.mean(axis=(1, 2))])
-
-
 def rounded(values: Floats) -> Floats:
-    """Steering values (N, 10) within their ranges and on their steps, which limits what they can say of a person."""
+    """Clip and round steering values (N, 10), which limits how much they reveal about a person."""
     return np.asarray(np.round(np.clip(values, _LOWEST, _HIGHEST) / _STEP) * _STEP, dtype=np.float32)
 
 
 def scaled(values: Floats) -> Floats:
-    """Steering values (N, 10) with each column near 0 and a spread of about 1."""
+    """Scale steering values (N, 10) so that each column is centred near 0 with a spread of about 1."""
     return np.asarray((values - _TYPICAL) / _SPREAD, dtype=np.float32)
 
 
 def mirrored(values: Floats) -> Floats:
-    """The steering values (N, 10) of the mirror images."""
+    """Return the steering values (N, 10) of the mirror images."""
     return values * np.array([-1 if name in {"yaw", "light"} else 1 for name in VALUES], dtype=np.float32)
 
 
 def read_estimates(estimates: Floats) -> Floats:
-    """Steering values (N, 10) from the probe's output, which is scaled values and, for the attributes, logits."""
+    """Convert the probe's output to steering values (N, 10). Its `BINARY` columns are logits, the rest scaled values."""
     values = np.asarray(estimates * _SPREAD + _TYPICAL, dtype=np.float32)
-    values[:, ATTRIBUTES] = (1 + np.tanh(estimates[:, ATTRIBUTES] / 2)) / 2
+    values[:, BINARY] = (1 + np.tanh(estimates[:, BINARY] / 2)) / 2
     return values
 
 
-def without_face(crops: Crops) -> Crops:
-    """The crops with every pixel of the mask set to grey."""
-    return np.where(MASK[..., None], np.uint8(128), crops)
+def padded(crops: Crops) -> Crops:
+    """Return the crops with `MARGIN` repeated pixels on each side."""
+    return np.pad(crops, ((0, 0), (MARGIN, MARGIN), (MARGIN, MARGIN), (0, 0)), mode="edge")
 
 
-def enlarged(image: NDArray[np.uint8]) -> NDArray[np.uint8]:
-    """A smaller aligned image (H, W, 3) at the size of a crop."""
-    return np.asarray(cv2.resize(image, (SIDE, SIDE), interpolation=cv2.INTER_CUBIC), dtype=np.uint8)
+def enlarged(image: NDArray[np.uint8], side: int = SIDE) -> NDArray[np.uint8]:
+    """Resize a square image to a larger side."""
+    return np.asarray(cv2.resize(image, (side, side), interpolation=cv2.INTER_CUBIC), dtype=np.uint8)
 
 
 def to_planes(crops: Crops) -> Floats:
-    """Images (N, H, W, 3) as the networks take them: (N, 3, H, W) in [-1, 1]."""
+    """Convert images (N, H, W, 3) to the networks' layout: (N, 3, H, W) in [-1, 1]."""
     return crops.transpose(0, 3, 1, 2).astype(np.float32) / np.float32(127.5) - np.float32(1)
 
 
 def to_pixels(planes: Floats) -> Crops:
-    """The inverse of `to_planes`."""
+    """Convert the networks' layout back to images; the inverse of `to_planes`."""
     return np.asarray(np.rint((np.clip(planes, -1, 1) + 1) * 127.5), dtype=np.uint8).transpose(0, 2, 3, 1)
-
-
-def painter_inputs(crops: Crops, values: Floats) -> dict[str, Floats]:
-    """What the painting network is given besides random numbers. No pixel of the mask is in it."""
-    return {
-        "surroundings": to_planes(without_face(crops)[:, *WINDOW]),
-        "skin": to_planes(np.rint(values[:, None, None, SKIN].clip(0, 255)).astype(np.uint8)),
-        "values": scaled(values),
-    }

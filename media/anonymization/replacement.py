@@ -16,31 +16,19 @@ import numpy as np
 
 from .alignment import Array, Box, Placement
 from .detection import Face
-from .face_crop import MASK, SIDE
+from .face_crop import CROP, MARGIN, PADDED_SIDE, SIDE
 
 if TYPE_CHECKING:
     from .painter import FacePainter
 
 FILL: Final = 96
 """The grey of a solid fill."""
-CHIN_ROWS: Final = 2
-"""The mask touches the bottom of the crop, and is continued below it."""
 RIM: Final = 0.75
 """Pixels of the crop around the mask that are erased too, so that rounding leaves none of the mask."""
-FEATHER: Final = 3
+FEATHER: Final = 2
 """Pixels of the crop, outside the mask, over which the new face fades into the photograph."""
-MARGIN: Final = CHIN_ROWS + FEATHER + 1
 GREY_SPREAD: Final = 4
 """An image is black and white where the channels of a pixel differ by less than this."""
-
-_INNER: Final = (slice(MARGIN, -MARGIN),) * 2
-_COVERED: Final[Array] = np.pad(
-    np.pad(MASK, ((0, CHIN_ROWS), (0, 0)), mode="edge"), ((MARGIN, MARGIN - CHIN_ROWS), (MARGIN, MARGIN))
-)
-_DISTANCE: Final[Array] = cv2.distanceTransform(
-    (~_COVERED).astype(np.uint8), cv2.DIST_L2, cv2.DIST_MASK_PRECISE
-)
-"""From the mask, for a crop with `MARGIN` around it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,10 +52,11 @@ class _Patch:
     """Of the new face, for each pixel of the box. The real pixel is erased where it is 1."""
 
     @classmethod
-    def of(cls, placement: Placement, image: Array) -> _Patch:
+    def of(cls, placement: Placement, mask: Array, image: Array) -> _Patch:
         padded = placement.padded(MARGIN)
-        box = padded.bounds(len(_DISTANCE), image)
-        distance = padded.spread(_DISTANCE, box)
+        box = padded.bounds(PADDED_SIDE, image)
+        outside = (~mask).astype(np.uint8)
+        distance = padded.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
         return cls(placement=padded, box=box, weight=np.clip(1 - (distance - RIM) / FEATHER, 0, 1))
 
 
@@ -76,7 +65,7 @@ def replace_faces(
 ) -> tuple[tuple[CoveredFace, ...], Array]:
     """Change an RGB image in place. Return its faces, and a mask that is 255 where real pixels were kept and else 0."""
     placements = sorted((face.placement for face in faces if face.placement), key=lambda item: item.scale)
-    patches = [_Patch.of(placement, image) for placement in placements]
+    patches = [_Patch.of(placement, painter.model.mask, image) for placement in placements]
     fills = [face.box for face in faces if face.placement is None]
     values = None
     if steer and patches:
@@ -92,13 +81,12 @@ def replace_faces(
     crops = [_surroundings(image, kept, patch.placement) for patch in patches]
     for box in fills:
         _part(image, box)[:] = FILL
-    if patches:
-        around = np.stack(crops)[:, *_INNER]
-        painted = painter.paint(
-            around, painter.describe(around, blind=True) if values is None else values, rng=rng
-        )
-        for patch, crop, new in zip(patches, crops, painted, strict=True):  # larger faces are in front
-            _paste(image, patch, _with_face(crop, new))
+    if patches and values is None:
+        values = painter.describe(np.stack(crops)[:, *CROP], blind=True)
+    for patch, crop, row in zip(patches, crops, () if values is None else values, strict=True):
+        _paste(
+            image, patch, _in_colours_of(crop, painter.model.paint(crop, row, rng))
+        )  # larger faces are in front
     covered = [CoveredFace(box=_erased_box(patch), is_replaced=True) for patch in patches]
     covered += [CoveredFace(box=box, is_replaced=False) for box in fills]
     return tuple(sorted(covered, key=lambda face: face.box)), kept
@@ -113,31 +101,26 @@ def _surroundings(image: Array, kept: Array, placement: Placement) -> Array:
 
     Erased pixels are 0, so dividing by the share of kept ones removes the dark rim that resampling gives them.
     """
-    colour = placement.cut(image, len(_DISTANCE)).astype(np.float32)
-    share = placement.cut(kept, len(_DISTANCE)).astype(np.float32) / 255
+    colour = placement.cut(image, PADDED_SIDE).astype(np.float32)
+    share = placement.cut(kept, PADDED_SIDE).astype(np.float32) / 255
     wide_colour, wide_share = cv2.blur(colour, (13, 13)), cv2.blur(share, (13, 13))
     guess = (wide_colour + 0.01 * FILL) / (wide_share[..., None] + 0.01)
     filled = np.where(share[..., None] > 0.1, colour / np.maximum(share, 0.1)[..., None], guess)
     return np.asarray(np.clip(np.rint(filled), 0, 255), np.uint8)
 
 
-def _with_face(surroundings: Array, painted: Array) -> Array:
-    """Return the surroundings with a painted face, which fades out below the chin and is grey if they are."""
-    if np.ptp(surroundings, axis=2).max() < GREY_SPREAD:
-        painted = cv2.cvtColor(cv2.cvtColor(painted, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-    crop = surroundings.copy()
-    crop[_INNER] = painted
-    below, chin = crop[-MARGIN:, _INNER[1]], cv2.blur(painted[-1:], (5, 1))
-    fade = (np.linspace(0.7, 0, MARGIN) ** 2)[:, None, None] * MASK[-1, :, None]
-    below[:] = np.rint(fade * chin + (1 - fade) * below)
-    return crop
+def _in_colours_of(surroundings: Array, painted: Array) -> Array:
+    """Turn a painted crop grey if its surroundings are black and white."""
+    if np.ptp(surroundings, axis=2).max() >= GREY_SPREAD:
+        return painted
+    return cv2.cvtColor(cv2.cvtColor(painted, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
 
 
 def _paste(image: Array, patch: _Patch, crop: Array) -> None:
-    scale = patch.placement.scale
-    if scale < 1:
-        crop = cv2.GaussianBlur(crop, (0, 0), 0.4 / scale)
-    new = patch.placement.spread(crop, patch.box, interpolation=cv2.INTER_CUBIC)
+    placement = patch.placement.enlarged(len(crop) // PADDED_SIDE)
+    if placement.scale < 1:
+        crop = cv2.GaussianBlur(crop, (0, 0), 0.35 / placement.scale)
+    new = placement.spread(crop, patch.box, interpolation=cv2.INTER_CUBIC)
     part = _part(image, patch.box)
     part[:] = cv2.blendLinear(new, part, patch.weight, 1 - patch.weight)
 

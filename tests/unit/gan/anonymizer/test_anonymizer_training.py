@@ -9,27 +9,29 @@ import pytest
 import torch
 from PIL import Image
 
-from facechain.gan.anonymizer import runs, training
-from facechain.gan.anonymizer.examples import balanced, label, open_split, read_attributes
-from facechain.gan.anonymizer.export import export_backdrops
-from facechain.gan.anonymizer.networks import Painter
+from facechain.gan.anonymizer import training
+from facechain.gan.anonymizer.batches import draw_faces, draw_for_probe, painter_chances, probe_chances
+from facechain.gan.anonymizer.examples import label, open_split, open_training_data, read_attributes
+from facechain.gan.anonymizer.muon import Muon
 from facechain.gan.anonymizer.runs import RECORD_FILE, train_anonymizer
+from facechain.gan.anonymizer.sampler import FaceSampler
 from facechain.gan.anonymizer.training import Plan, Training, estimate
 from facechain.gan.errors import ConfigError, DatasetError, MissingPackageError
 from facechain.gan.model.checkpoints import newest_state
 from facechain.media.anonymization.face_crop import (
-    MASK,
+    AGE,
     POSE,
     TEMPLATE,
+    TONE,
     VALUES,
-    WINDOW,
-    measure_tone,
+    YAW,
     mirrored,
-    painter_inputs,
+    padded,
     rounded,
-    to_pixels,
 )
-from facechain.media.anonymization.painter import CODE, CODE_SPREAD, FacePainter, emphasised
+from facechain.media.anonymization.model_v2 import CODE
+from facechain.media.anonymization.onnx_network import PAINTER_FILE, OnnxNetwork
+from facechain.media.anonymization.painter import FacePainter
 from support.commands import failure, output
 from support.photographs import YUNET, needs_yunet
 
@@ -72,9 +74,7 @@ def split(data):
 def finished(cpu, data, tmp_path_factory):
     """The folder of a run, and its record."""
     out = tmp_path_factory.mktemp("run")
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(runs, "export_backdrops", lambda *given: export_backdrops(*given, count=4))
-        yield out, train_anonymizer(data, out, detector, **STEPS)
+    return out, train_anonymizer(data, out, detector, **STEPS)
 
 
 def plan_of(record):
@@ -96,37 +96,32 @@ def test_a_run_leaves_a_model_and_its_record(finished, split):
 def test_the_exported_networks_equal_those_in_torch(finished, data, split):
     out, record = finished
     trained, exported = Training(plan_of(record), out, newest_state(out)), FacePainter(out)
-    labelled = (
-        split.training.images,
-        label(split.training.images, read_attributes(data, split.training), detector),
-    )
-    painter = trained.run(*labelled, labelled, print)
+    examples = trained.train_probe(open_training_data(data, detector).training, print)
     crops = split.training.images[:6]
-    values = exported.describe(crops)
-    estimated = [0, 1, 6, 7, 8, 9]
-    both_ways = estimate(trained.probe, crops) + mirrored(estimate(trained.probe, crops[:, :, ::-1]))
-    assert np.array_equal(values[:, estimated], rounded(both_ways / 2)[:, estimated])
+    both_ways = estimate(trained.probe, padded(crops)) + mirrored(
+        estimate(trained.probe, padded(crops[:, :, ::-1]))
+    )
+    described, expected = (
+        np.delete(item, TONE, axis=1) for item in (exported.describe(crops), rounded(both_ways / 2))
+    )
+    assert np.array_equal(described, expected)
 
-    code = np.random.default_rng(5).normal(0, CODE_SPREAD, (len(crops), CODE)).astype(np.float32)
+    shapes = {"values": (1, len(VALUES)), "code": (1, CODE), "background": (1, 3, 48, 40)}
     given = {
-        name: torch.from_numpy(part)
-        for name, part in (painter_inputs(crops, emphasised(values)) | {"code": code}).items()
+        name: np.random.default_rng(5).standard_normal(shape, np.float32) for name, shape in shapes.items()
     }
-    expected = to_pixels(painter(**given).numpy())[:, MASK[WINDOW]]
-    painted = exported.paint(crops, values, rng=np.random.default_rng(5))[:, MASK]
-    assert expected.std(axis=1).mean() > 5  # flat images would be equal too easily
-    assert np.abs(painted.astype(int) - expected).max() <= 1
+    expected = FaceSampler(trained, examples)(*map(torch.from_numpy, given.values())).numpy()
+    assert expected.std() > 0.05  # flat images would be equal too easily
+    assert np.abs(OnnxNetwork((out / PAINTER_FILE).read_bytes())(**given) - expected).max() < 0.01
 
 
-def test_transformed_codes_paint_what_their_images_under_the_transform_did():
-    torch.manual_seed(0)
-    painter, mixing, centre = Painter(), torch.randn(CODE, CODE) / 6, torch.randn(CODE, len(VALUES) + 1) / 3
-    given = torch.randn(2, 3, 48, 48), torch.randn(2, 3, 1, 1), torch.randn(2, len(VALUES))
-    code = torch.randn(2, CODE)
-    expected = painter(*given, code @ mixing.T + given[2] @ centre[:, :-1].T + centre[:, -1])
-    assert not torch.allclose(painter(*given, code), expected, atol=1e-3)
-    painter.transform_codes(mixing, centre)
-    assert torch.allclose(painter(*given, code), expected, atol=1e-3)
+def test_muon_takes_equal_steps_along_strong_and_weak_directions():
+    kernel = torch.nn.Parameter(torch.zeros(24, 24, 1, 1))
+    kernel.grad = torch.linspace(1, 10, 24).diag()[..., None, None]
+    optimizer = Muon([kernel], decay=0)
+    optimizer.param_groups[0]["lr"] = 1
+    optimizer.step()
+    assert torch.allclose(kernel[..., 0, 0], -torch.eye(24), atol=0.35)
 
 
 def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkeypatch):
@@ -139,7 +134,7 @@ def test_a_resumed_run_ends_with_the_same_model(finished, data, tmp_path, monkey
 
         return progress
 
-    for step in (1, 3):  # within the probe's steps, and within the painter's
+    for step in (1, 3, 5):  # within each of the three stages
         with pytest.raises(Interrupted):
             train_anonymizer(data, tmp_path, detector, **STEPS, resume=step > 1, progress=stop_at(step))
     record = train_anonymizer(data, tmp_path, detector, **STEPS, resume=True)
@@ -166,22 +161,37 @@ def test_attributes_are_read_as_celeba_writes_them(split, tmp_path):
 
 def test_pose_comes_from_the_landmarks(split):
     crops, attributes = split.training.images, np.zeros((len(split.training), 4))
-    pose = label(crops, attributes, detector)[:, POSE]
+    pose = label(crops, attributes, detector).values[:, POSE]
     assert np.corrcoef(pose[:, 0], crops.mean(axis=(1, 2, 3)))[0, 1] > 0.99
     assert np.allclose(pose[:, 1], 0, atol=1e-4)
     with pytest.raises(DatasetError, match="finds no face in 100%"):
         label(crops, attributes, lambda _: np.empty((0, 15)))
 
 
-def test_batches_favour_rare_faces_and_mirror_their_values():
-    crops = np.full((2, 64, 64, 3), 120, np.uint8)
-    crops[:, :, 32:] = 240
-    values = np.zeros((2, len(VALUES)), np.float32)
-    values[:, 0], values[1, VALUES.index("glasses")] = 2, 1
-    drawn, found = balanced(crops, values).draw(200, np.random.default_rng(0), misalignment=0.5)
-    assert found[:, VALUES.index("glasses")].mean() > 0.6
-    assert np.array_equal(found[:, 0], 2 * np.sign(measure_tone(drawn)[:, 0]))
-    assert set(found[:, 0]) == {-2, 2}
+@pytest.fixture
+def lit_from_the_right():
+    """Two faces that look left, a young adult's and a baby's."""
+    crops = np.full((2, 64, 64, 3), (120, 90, 70), np.uint8)
+    crops[:, :, 32:] *= 2
+    examples = label(crops, np.array([[0, 0, 0, 0], [0, 0, 0, -1.5]]), detector)
+    examples.values[:, YAW], examples.sharpness[:] = -2, 1
+    return examples
+
+
+def test_the_probe_sees_rare_ages_more_often_and_mirrored_values(lit_from_the_right):
+    chances, rng = probe_chances(lit_from_the_right), np.random.default_rng(0)
+    faces, values = draw_for_probe(lit_from_the_right, chances, 200, rng, blind=0)
+    assert (values[:, AGE] < 0).mean() > 0.6
+    left, right = (half.mean(dim=(1, 2, 3)) for half in faces.chunk(2, dim=3))
+    assert np.array_equal(values[:, YAW], np.where(right > left, -2, 2))
+
+
+def test_the_painter_sees_every_turned_face_look_right(lit_from_the_right):
+    batch = draw_faces(lit_from_the_right, painter_chances(lit_from_the_right), 8, np.random.default_rng(0))
+    assert (batch.values[:, YAW] == 2).all()
+    for faces in (batch.real, batch.detailed(lit_from_the_right)):
+        left, right = faces.chunk(2, dim=3)
+        assert left.mean() > right.mean() + 0.3
 
 
 def test_too_few_people_are_refused(split, tmp_path):

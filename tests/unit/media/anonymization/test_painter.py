@@ -9,16 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 
-from facechain.media.anonymization.face_crop import MASK, SKIN, VALUES, WINDOW, measure_tone, rounded
+from facechain.media.anonymization.face_crop import CROP, SKIN, VALUES, rounded
 from facechain.media.anonymization.painter import (
-    BACKDROPS_FILE,
-    PAINTER_FILE,
-    PROBE_FILE,
     SHIPPED_MODEL,
     FacePainter,
 )
+from facechain.media.anonymization.skin_tone import measure_tone
 from facechain.media.errors import ConfigError
 
+MASK = FacePainter().model.mask[CROP]
 USUAL = dict.fromkeys(VALUES, 0.0) | {"red": 200, "green": 150, "blue": 125}
 
 
@@ -62,9 +61,9 @@ def test_the_face_does_not_reach_the_output_in_blind_mode(painter, crops, swappe
 
 def test_steering_values_are_coarse(painter, swapped):
     values = painter.describe(swapped)
-    assert np.array_equal(values, rounded(values))
+    assert not (values[:, SKIN] % 5).any()
     every = rounded(np.linspace(-300, 300, 60_001, dtype=np.float32)[:, None].repeat(len(VALUES), axis=1))
-    assert [len(set(column)) for column in every.T] == [19, 5, 21, 52, 52, 52, 4, 2, 2, 2]
+    assert [len(set(column)) for column in every.T] == [25, 5, 21, 52, 52, 52, 4, 2, 2, 7]
 
 
 def test_only_the_mask_changes(painter, crops):
@@ -72,7 +71,6 @@ def test_only_the_mask_changes(painter, crops):
     changed = (painter.replace(given, rng=rng()) != crops).any(axis=(0, 3))
     assert np.array_equal(changed, MASK)
     assert np.array_equal(given, crops)
-    assert MASK[WINDOW].sum() == MASK.sum()
 
 
 def test_each_call_paints_another_face(painter, crops):
@@ -123,7 +121,7 @@ def test_wrong_arrays_are_refused(painter, crops):
         painter.paint(crops, values_of(8, yaw=np.nan))
 
 
-@pytest.mark.parametrize("name", [PROBE_FILE, PAINTER_FILE, BACKDROPS_FILE])
+@pytest.mark.parametrize("name", FacePainter().model.FILES)
 def test_a_damaged_or_missing_model_file_is_reported(tmp_path, name):
     folder = shutil.copytree(SHIPPED_MODEL, tmp_path / "model")
     for length in (1000, 0):

@@ -5,11 +5,13 @@ import pytest
 
 from facechain.media.anonymization.alignment import LANDMARKS, Placement
 from facechain.media.anonymization.detection import Face
-from facechain.media.anonymization.face_crop import MASK
+from facechain.media.anonymization.face_crop import CROP
 from facechain.media.anonymization.painter import FacePainter
 from facechain.media.anonymization.photograph import shipped_painter
 from facechain.media.anonymization.replacement import FILL, replace_faces
 from support.photographs import scene
+
+MASK = shipped_painter().model.mask[CROP]
 
 
 def face(origin, step):
@@ -31,16 +33,18 @@ class Watched(FacePainter):
 
     def __init__(self):
         super().__init__()
-        self.crops, self.values = [], None
+        self.crops, self.values, paint = [], None, self.model.paint
+
+        def watched(surroundings, values, rng):
+            self.crops.append(surroundings.copy())
+            return paint(surroundings, values, rng)
+
+        self.model.paint = watched
 
     def describe(self, crops, *, blind=False):
         if blind or self.values is None:
             self.values = super().describe(crops, blind=blind)
         return self.values
-
-    def paint(self, crops, values, *, rng=None):
-        self.crops.append(crops.copy())
-        return super().paint(crops, values, rng=rng)
 
 
 def replaced(image, faces, painter, *, steer):
@@ -56,7 +60,7 @@ def test_the_result_depends_on_the_faces_only_through_the_steering_values(layout
     first, _, kept = replaced(image, faces, painter, steer=steer)
     other = np.where(kept[..., None], image, np.random.default_rng(2).integers(0, 256, image.shape, np.uint8))
     second, _, _ = replaced(other, faces, painter, steer=steer)
-    assert np.array_equal(*painter.crops)
+    assert np.array_equal(*np.split(np.stack(painter.crops), 2))
     assert np.array_equal(first, second)
 
     rows, columns = np.nonzero(MASK)

@@ -1,0 +1,51 @@
+"""The optimizer Muon (Jordan et al. 2024), which steps along the orthogonalised momentum of each convolution kernel.
+
+`torch.optim.Muon` does not serve here: it takes only matrices, and computes in bfloat16, which is slow on most CPUs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+import torch
+from torch import Tensor, nn
+
+MOMENTUM: Final = 0.9
+_POLYNOMIAL: Final = (3.4445, -4.7750, 2.0315)
+"""Coefficients of the Newton-Schulz iteration that moves all singular values towards 1."""
+_ITERATIONS: Final = 4
+
+
+def is_hidden_kernel(parameter: nn.Parameter) -> bool:
+    """Return whether Muon suits a parameter. Biases, first and last layers and large matrices are left to Adam."""
+    return parameter.ndim == 4 and min(parameter.shape[:2]) >= 24
+
+
+class Muon(torch.optim.Optimizer):
+    """Optimises convolution kernels. The learning rate is about the spectral norm of a step."""
+
+    def __init__(self, kernels: Iterable[nn.Parameter], *, decay: float) -> None:
+        super().__init__(kernels, {"lr": 0.0, "decay": decay})
+
+    @torch.no_grad()
+    def step(self, closure: Any = None) -> Any:
+        group = self.param_groups[0]
+        for kernel in group["params"]:
+            momentum = self.state[kernel].setdefault("momentum", torch.zeros_like(kernel))
+            momentum.lerp_(kernel.grad, 1 - MOMENTUM)
+            direction = _orthogonalised(kernel.grad.lerp(momentum, MOMENTUM).flatten(1))
+            kernel.mul_(1 - group["lr"] * group["decay"]).sub_(
+                direction.view(kernel.shape), alpha=group["lr"]
+            )
+
+
+def _orthogonalised(matrix: Tensor) -> Tensor:
+    first, second, third = _POLYNOMIAL
+    matrix = matrix / (matrix.norm() + 1e-12)
+    for _ in range(_ITERATIONS):
+        gram = matrix @ matrix.T
+        matrix = torch.addmm(
+            matrix, torch.addmm(gram, gram, gram, beta=second, alpha=third), matrix, beta=first
+        )
+    return matrix

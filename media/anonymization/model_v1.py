@@ -1,0 +1,119 @@
+"""Runs model folders of format 1, which commit 4f1e3ac shipped and trained.
+
+Such a model paints at the crop's own size, and sees the pixels around its mask. It knows no children and no profiles. Its
+mask and the scaling of its steering values are fixed by its weights, so they are defined here and never change.
+"""
+
+from __future__ import annotations
+
+import io
+from typing import Final
+
+import cv2
+import numpy as np
+
+from .face_crop import (
+    AGE,
+    ATTRIBUTES,
+    CROP,
+    MALE,
+    MARGIN,
+    SIDE,
+    SKIN,
+    SMILE,
+    TONE,
+    VALUES,
+    YAW,
+    Crops,
+    Floats,
+    enlarged,
+    mirrored,
+    to_pixels,
+    to_planes,
+)
+from .onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+
+BACKDROPS_FILE: Final = "backdrops.npz"
+WINDOW: Final = (slice(16, 64), slice(8, 56))
+"""Rows and columns of the crop that the painting network works on."""
+CHEEKS: Final = (slice(37, 46), slice(22, 42))
+"""Rows and columns of the crop where skin tone and light are measured."""
+CHIN_ROWS: Final = 2
+"""Rows by which the mask is continued below the crop."""
+EMPHASIS: Final = {SMILE: 1.4, MALE: 1.6, AGE: 1.5}
+"""How far beyond its training range each attribute is requested. Without it, faces drift to young and neutral."""
+NEAREST_BACKDROPS: Final = 4
+CODE: Final = 32
+CODE_SPREAD: Final = 0.9
+"""Spread of the `CODE` random numbers. It is below 1 because the rarest codes give the oddest faces."""
+
+_Y, _X = np.mgrid[:SIDE, :SIDE]
+_MASK: Final = np.abs((_X - 31.5) / 19) ** 2.8 + np.abs((_Y - 43) / 22) ** 2.8 < 1
+_TYPICAL, _SPREAD, _LOWEST, _HIGHEST, _STEP = np.float32(
+    [
+        (0, 0, 0, 180, 135, 115, 0.5, 0.5, 0, 0.5),
+        (2.5, 0.8, 0.1, 45, 45, 45, 0.5, 0.5, 0.5, 0.5),
+        (-9, -1.6, -0.5, 0, 0, 0, 0, 0, 0, 0),
+        (9, 1.6, 0.5, 255, 255, 255, 1, 1, 1, 1),
+        (1, 0.8, 0.05, 5, 5, 5, 1 / 3, 1, 1, 1),
+    ]
+)
+_BACKDROP_COLUMNS: Final = [YAW, *range(len(VALUES))[SKIN], MALE]
+
+
+class ModelV1:
+    """A `PaintingModel` of format 1."""
+
+    FILES: Final = (PROBE_FILE, PAINTER_FILE, BACKDROPS_FILE)
+    mask = np.pad(
+        np.pad(_MASK, ((0, CHIN_ROWS), (0, 0)), mode="edge"), ((MARGIN, MARGIN - CHIN_ROWS), (MARGIN, MARGIN))
+    )
+    paints_profiles = False
+
+    def __init__(self, probe: bytes, painter: bytes, backdrops: bytes) -> None:
+        self._probe, self._painter = OnnxNetwork(probe), OnnxNetwork(painter)
+        with np.load(io.BytesIO(backdrops), allow_pickle=False) as arrays:
+            self._backdrops, self._backdrop_values = arrays["images"], arrays["values"]
+
+    def describe(self, crop: Crops, *, blind: bool) -> Floats:
+        shown = without_face(crop) if blind else crop
+        values = (self._estimate(shown) + mirrored(self._estimate(shown[:, ::-1]))) / 2
+        if not blind:
+            cheeks = crop[CHEEKS].astype(np.float32)
+            left, right = (half.mean() for half in np.split(cheeks, 2, axis=1))
+            values[TONE] = (right - left) / (right + left + 1), *cheeks.mean(axis=(0, 1))
+        return np.asarray(np.round(np.clip(values, _LOWEST, _HIGHEST) / _STEP) * _STEP, dtype=np.float32)
+
+    def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
+        values, result = values.copy(), surroundings.copy()
+        for column, factor in EMPHASIS.items():
+            leaning = 2 * values[column] - 1
+            values[column] = (1 + factor * np.sign(leaning) * np.sqrt(np.abs(leaning))) / 2
+        window = self._painter(
+            surroundings=to_planes(without_face(surroundings[CROP])[None, *WINDOW]),
+            skin=to_planes(np.rint(values[None, None, None, SKIN].clip(0, 255)).astype(np.uint8)),
+            values=((values - _TYPICAL) / _SPREAD)[None],
+            code=rng.normal(0, CODE_SPREAD, (1, CODE)).astype(np.float32),
+        )
+        result[CROP][_MASK] = to_pixels(window)[0, _MASK[WINDOW]]
+        below, chin = result[-MARGIN:, CROP[1]], cv2.blur(result[CROP][-1:], (5, 1))
+        fade = (np.linspace(0.7, 0, MARGIN) ** 2)[:, None, None] * _MASK[-1, :, None]
+        below[:] = np.rint(fade * chin + (1 - fade) * below)
+        return result
+
+    def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
+        differences = ((self._backdrop_values - values) / _SPREAD)[:, _BACKDROP_COLUMNS]
+        chosen = rng.choice(np.linalg.norm(differences, axis=1).argsort()[:NEAREST_BACKDROPS])
+        gain = (values[SKIN].mean() + 1) / (self._backdrop_values[chosen, SKIN].mean() + 1)
+        return np.asarray(np.clip(enlarged(self._backdrops[chosen]) * gain, 0, 255), dtype=np.uint8)
+
+    def _estimate(self, crop: Crops) -> Floats:
+        estimates = self._probe(crops=to_planes(crop[None]))[0]
+        values: Floats = estimates * _SPREAD + _TYPICAL
+        values[ATTRIBUTES] = (1 + np.tanh(estimates[ATTRIBUTES] / 2)) / 2
+        return values
+
+
+def without_face(crop: Crops) -> Crops:
+    """Return a crop, or several, with every pixel of the mask set to grey."""
+    return np.where(_MASK[..., None], np.uint8(128), crop)

@@ -1,0 +1,82 @@
+"""Runs model folders of format 2, which `facechain train-anonymizer` writes.
+
+The face is drawn from the steering values and random numbers alone. Only the last layers, which fit it into its
+surroundings, see pixels of the photograph. `model/MODEL_CARD.md` describes the networks.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+import numpy as np
+
+from .backdrop import draw_backdrop
+from .blending import BRIGHTEST, DETAILED_FADE, SKIN_OFFSET, continued, padded_without_face
+from .face_crop import (
+    DETAIL,
+    DETAILED_FACE,
+    FACE,
+    PADDED_MASK,
+    PADDED_SIDE,
+    SKIN,
+    TONE,
+    YAW,
+    Crops,
+    Floats,
+    enlarged,
+    mirrored,
+    padded,
+    read_estimates,
+    rounded,
+    scaled,
+    to_planes,
+)
+from .onnx_network import PAINTER_FILE, PROBE_FILE, OnnxNetwork
+from .skin_tone import measure_tone
+
+FORMAT_FILE: Final = "model.json"
+FORMAT: Final = "facechain-anonymizer-2"
+CODE: Final = 64
+"""Random numbers that choose the new face."""
+
+
+class ModelV2:
+    """A `PaintingModel` of format 2."""
+
+    FILES: Final = (PROBE_FILE, PAINTER_FILE, FORMAT_FILE)
+    mask = PADDED_MASK
+    paints_profiles = True
+
+    def __init__(self, probe: bytes, painter: bytes, about: bytes) -> None:
+        if (found := json.loads(about)["format"]) != FORMAT:
+            raise ValueError(f"its format is {found!r}, and this version reads {FORMAT!r}")
+        self._probe, self._painter = OnnxNetwork(probe), OnnxNetwork(painter)
+
+    def describe(self, crop: Crops, *, blind: bool) -> Floats:
+        face = (padded_without_face(crop[None], self.mask) if blind else padded(crop[None]))[:, *FACE]
+        plain, flipped = (
+            read_estimates(self._probe(faces=to_planes(view))) for view in (face, face[:, :, ::-1])
+        )
+        values = (plain + mirrored(flipped)) / 2
+        if not blind:
+            values[:, TONE] = measure_tone(crop[None], values[:, YAW])
+        return np.asarray(rounded(values)[0])
+
+    def paint(self, surroundings: Crops, values: Floats, rng: np.random.Generator) -> Crops:
+        background, skin = surroundings.copy(), values[SKIN] + SKIN_OFFSET
+        background[FACE] = np.rint(continued(surroundings[None])[0])
+        side = -1 if values[YAW] + rng.uniform(-0.5, 0.5) < 0 else 1  # the network's faces all look right
+        relative = np.minimum((background[FACE][:, ::side] + SKIN_OFFSET) / skin - 1, BRIGHTEST)
+        planes = self._painter(
+            values=scaled(mirrored(values) if side < 0 else values)[None],
+            code=rng.standard_normal((1, CODE), dtype=np.float32),
+            background=relative.transpose(2, 0, 1)[None],
+        )
+        face = ((planes[0].transpose(1, 2, 0)[:, ::side] + 1) * skin - SKIN_OFFSET).clip(0, 255)
+        result, opacity = enlarged(background, PADDED_SIDE * DETAIL), DETAILED_FADE[..., None]
+        result[DETAILED_FACE] = np.rint(opacity * face + (1 - opacity) * result[DETAILED_FACE])
+        return result
+
+    def backdrop(self, values: Floats, rng: np.random.Generator) -> Crops:
+        return draw_backdrop(values, rng)

@@ -1,0 +1,48 @@
+"""Measures the colour of a face's skin and the side from which it is lit.
+
+A medical mask, hair or sunglasses can cover much of a face. So pixels count only as far as their colour is one that skin
+can have, and the forehead and the bridge of the nose are sampled along with the cheeks.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from .face_crop import Crops, Floats
+
+_REGIONS: Final = ((24, 29, 26, 38), (29, 38, 30, 34), (37, 46, 22, 42))
+"""Top, bottom, left and right of the forehead, the bridge of the nose and the cheeks in a frontal crop."""
+_ROWS, _COLUMNS = np.hstack(
+    [np.mgrid[top:bottom, left:right].reshape(2, -1) for top, bottom, left, right in _REGIONS]
+)
+_IS_RIGHT: Final = _COLUMNS >= 32
+TURN_SHIFT: Final = 0.5
+"""Pixels by which the sampled regions move away from the nose for each unit of yaw, to stay on a turned face."""
+OTHER_WEIGHT: Final = 0.02
+"""Weight of a pixel that does not look like skin. Such pixels decide only if all are, as in a black-and-white photograph."""
+
+
+def skin_likelihood(colours: Floats) -> Floats:
+    """Rate RGB colours (..., 3) from 0 to 1: skin of any darkness has more red than green, and no more blue than green."""
+    red, green, blue = np.moveaxis(np.log(colours + 10), -1, 0)
+    redness, yellowness = red - green, green - blue
+    edges = (redness - 0.03, 0.95 - redness, yellowness + 0.4 * redness + 0.04, 0.9 - yellowness)
+    return np.asarray(np.clip(np.min(edges, axis=0) / 0.06, 0, 1), dtype=np.float32)
+
+
+def measure_tone(crops: Crops, yaw: Floats | None = None) -> Floats:
+    """Return light and skin colour (N, 4), which are the `TONE` columns of the steering values."""
+    shift = np.zeros(len(crops)) if yaw is None else np.clip(np.nan_to_num(yaw), -12, 12) * TURN_SHIFT
+    columns = _COLUMNS - np.rint(shift).astype(int)[:, None]
+    pixels = crops[np.arange(len(crops))[:, None], _ROWS, columns].astype(np.float32)
+    weights = OTHER_WEIGHT + skin_likelihood(pixels)
+    colour = _mean(pixels, weights)
+    weights *= np.exp(-np.square(np.log((pixels + 10) / (colour[:, None] + 10))).sum(axis=2)) + 1e-6
+    left, right = (_mean(pixels[:, side], weights[:, side]).mean(axis=1) for side in (~_IS_RIGHT, _IS_RIGHT))
+    return np.column_stack([(right - left) / (right + left + 1), _mean(pixels, weights)])
+
+
+def _mean(pixels: Floats, weights: Floats) -> Floats:
+    return np.asarray((weights[:, None] @ pixels)[:, 0] / weights.sum(axis=1, keepdims=True))
