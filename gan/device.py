@@ -42,7 +42,7 @@ class Device:
 def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
     """Open the device `auto`, `cpu` or `cuda` (GPU `number`). bfloat16 is enabled only if the hardware supports it."""
     if name not in CHOICES:
-        raise ConfigError("unknown device", expected=", ".join(CHOICES), got=name)
+        raise ConfigError(f"unknown device {name}", hint=f"choose one of {', '.join(CHOICES)}")
     has_cuda = torch.cuda.is_available()
     if name == "cuda" and not has_cuda:
         raise ConfigError(

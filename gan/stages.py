@@ -80,7 +80,7 @@ class StageRecord:
         try:
             inputs, details = value["inputs"], value["details"]
             if not isinstance(inputs, list) or not isinstance(details, list):
-                raise StageError("stage record", expected="lists of inputs and details", got=str(value))
+                raise StageError("the inputs and details of a stage record must be lists")
             return cls(
                 label=str(value["label"]),
                 stage_type=StageType[str(value["stage_type"]).upper()],
@@ -90,7 +90,7 @@ class StageRecord:
                 details=tuple((str(key), str(text)) for key, text in details),
             )
         except (KeyError, ValueError, TypeError) as error:
-            raise StageError("stage record cannot be read", got=f"{type(error).__name__}: {error}") from error
+            raise StageError(f"a stage record cannot be read ({type(error).__name__}: {error})") from error
 
 
 def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
@@ -109,7 +109,7 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:
-        _check(record.label not in known, "label (already taken)", record.label)
+        _check(record.label not in known, "duplicate label", record.label)
         for reference in record.inputs:
             _check(is_statement_id(reference) or reference in known, "input", reference)
         known.add(record.label)
@@ -137,12 +137,12 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
     try:
         loaded: object = json.loads(read_bounded(path, DOCUMENT_BYTES_MAX))
     except (ValueError, RecursionError) as error:
-        raise StageError("stage file is not JSON", got=f"{path}: {error}") from error
+        raise StageError(f"the stage file {path} is not JSON: {error}") from error
     if not isinstance(loaded, dict) or loaded.get("format") != FORMAT:
-        raise StageError("stage file", expected=FORMAT, got=str(path))
+        raise StageError(f"the stage file {path} does not have the format {FORMAT}")
     items = loaded.get("stages")
     if not isinstance(items, list):
-        raise StageError("stage file", expected="a list of stages", got=type(items).__name__)
+        raise StageError(f"the stage file {path} has no list of stages")
     return extend([StageRecord.from_json(item) for item in items])
 
 
@@ -165,4 +165,4 @@ def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
 
 def _check(holds: bool, what: str, got: str) -> None:  # noqa: FBT001 - a guard
     if not holds:
-        raise StageError(f"stage record: {what}", expected="a value docs/batch-folder.md allows", got=got)
+        raise StageError(f"a stage record is invalid ({what}): {got:.300}", hint="see docs/batch-folder.md")

@@ -187,25 +187,25 @@ class ReferenceFilter:
 def _check_inputs(training: FaceSet, held_out: FaceSet, rate: float) -> None:
     if not 0 < rate <= MAX_FALSE_MATCH_RATE:
         raise FilterError(
-            "false-match rate", expected=f"above 0, at most {MAX_FALSE_MATCH_RATE}", got=str(rate)
+            f"the false-match rate must be above 0 and at most {MAX_FALSE_MATCH_RATE}, not {rate}"
         )
     for faces, role in ((training, "training"), (held_out, "held-out")):
         people = len(set(faces.identities) - {""})
         if people < MIN_IDENTITIES:
             raise FilterError(
-                f"too few {role} identities to calibrate the release filter",
-                expected=f"at least {MIN_IDENTITIES} people named in labels.csv",
-                got=str(people),
+                f"too few {role} identities to calibrate the release filter: {people} of the "
+                f"{MIN_IDENTITIES} needed",
+                hint="name more people in labels.csv",
             )
     shared = (set(training.identities) & set(held_out.identities)) - {""}
     if shared:
-        raise FilterError("people on both sides of the split", expected="none", got=str(len(shared)))
+        raise FilterError(
+            f"{len(shared)} people are on both sides of the split into training and held-out faces"
+        )
     pairs = len(training) * len(held_out)
     if pairs * rate < 1:
         raise FilterError(
-            "too few impostor pairs for this false-match rate",
-            expected=f"at least {round(1 / rate)}",
-            got=str(pairs),
+            f"too few impostor pairs for this false-match rate: {pairs} of the {round(1 / rate)} needed",
             hint="use more faces or a higher rate",
         )
 

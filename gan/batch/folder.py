@@ -144,7 +144,7 @@ def write_batch(
     """
     check_new(path)
     if not encoded.files:
-        raise BatchFolderError("an empty batch", expected="at least one image", got="none")
+        raise BatchFolderError(f"cannot write an empty batch to {path}")
     building = path.with_name(f".{path.name}.building")
     shutil.rmtree(building, ignore_errors=True)
     (building / IMAGES).mkdir(parents=True)

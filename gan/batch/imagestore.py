@@ -36,16 +36,12 @@ class ImageStore:
             filesystem, root = fsspec.core.url_to_fs(url)
         except ImportError as error:
             raise MissingPackageError(
-                "the file system of the image store is not installed",
-                expected="its package, such as s3fs for s3://",
-                got=f"{url}: {error}",
+                f"the package for the image store {url} is not installed ({error})",
                 hint="pip install 'facechain-node[s3]' for S3",
             ) from error
         except ValueError as error:
             raise StoreError(
-                "cannot open the image store",
-                expected="a folder or a URL fsspec knows",
-                got=f"{url}: {error}",
+                f"cannot open the image store {url}: {error}", hint="name a folder or an fsspec URL"
             ) from error
         self.url = url
         self._files: Any = filesystem
@@ -58,7 +54,7 @@ class ImageStore:
     def path(self, name: bytes) -> str:
         """Return the path of the object with this SHA-256."""
         if len(name) != HASH_BYTES:
-            raise StoreError("object name", expected=f"{HASH_BYTES} bytes", got=str(len(name)))
+            raise StoreError(f"an object name must have {HASH_BYTES} bytes, not {len(name)}")
         text = name.hex()
         return f"{self._root}/{text[:2]}/{text}"
 
@@ -83,15 +79,15 @@ class ImageStore:
             Exception
         ) as error:  # storage libraries raise their own types for missing credentials or connections
             raise StoreError(
-                "cannot reach the image store",
-                got=f"{self.url}: {error}",
-                hint="check its address and credentials",
+                f"cannot reach the image store {self.url}: {error}", hint="check its address and credentials"
             ) from error
 
     def put(self, data: bytes) -> bytes:
         """Store bytes and return their SHA-256. Storing the same bytes again has no effect."""
         if len(data) > MAX_OBJECT_BYTES:
-            raise StoreError("object too large", expected=f"{MAX_OBJECT_BYTES} bytes", got=str(len(data)))
+            raise StoreError(
+                f"an image of {len(data)} bytes is too large to store; the limit is {MAX_OBJECT_BYTES}"
+            )
         name = hashlib.sha256(data).digest()
         final = self.path(name)
         try:
@@ -104,7 +100,7 @@ class ImageStore:
             else:
                 self._put_file(final, data)
         except Exception as error:  # see `check`
-            raise StoreError("cannot write to the image store", got=f"{self.url}: {error}") from error
+            raise StoreError(f"cannot write to the image store {self.url}: {error}") from error
         return name
 
     def _size(self, path: str) -> int | None:
@@ -139,12 +135,12 @@ class ImageStore:
         try:
             data: bytes = self._files.cat_file(path)
         except FileNotFoundError as error:
-            raise StoreError("image not available in this store", got=name.hex()) from error
+            raise StoreError(f"image {name.hex()} is not available in the store {self.url}") from error
         except Exception as error:  # see `check`
-            raise StoreError("cannot read the image store", got=f"{self.url}: {error}") from error
+            raise StoreError(f"cannot read the image store {self.url}: {error}") from error
         actual = hashlib.sha256(data).digest()
         if actual != name:
-            raise StoreError("stored object was altered", expected=name.hex(), got=actual.hex())
+            raise StoreError(f"the stored image {path} was altered: its SHA-256 is now {actual.hex()}")
         return data
 
 

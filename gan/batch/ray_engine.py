@@ -110,7 +110,8 @@ class _RenderingWorker:
         loaded = load_generator(work.generator)
         if loaded.digest != work.digest:
             raise CheckpointError(
-                "a worker has another generator", expected=work.digest.hex(), got=loaded.digest.hex()
+                f"a Ray worker has another generator at {work.generator}",
+                hint="copy the same file to every worker",
             )
         device = open_device("cpu", bf16=False)
         self._renderer = Renderer(

@@ -63,9 +63,8 @@ def select_images(
     while len(indices) < count:
         if candidates > MAX_CANDIDATES_PER_IMAGE * count + micro_batch:
             raise FilterError(
-                "the release filter rejects too many faces",
-                expected=f"{count} of at most {MAX_CANDIDATES_PER_IMAGE * count} candidates",
-                got=str(len(indices)),
+                f"the release filter rejects too many faces: only {len(indices)} of {candidates} candidates "
+                "remain",
                 hint="the generator may have memorised its training set: do not release it",
             )
         blocks = range(block, block + -(-(count - len(indices)) // micro_batch))
@@ -83,7 +82,7 @@ def select_images(
         duplicates += int((~single).sum())
         images, indices = images[single], indices[single]
     if images is None:
-        raise FilterError("no images asked for", expected="at least 1", got=str(count))
+        raise FilterError(f"a batch needs at least 1 image, not {count}")
     return Selection(
         indices=tuple(indices[:count].tolist()),
         images=images[:count],

@@ -47,21 +47,18 @@ class ClusteringOptions:
 
     def __post_init__(self) -> None:
         if not 0 <= self.clusters <= MAX_CLUSTERS:
-            raise ConfigError("clusters", expected=f"1..{MAX_CLUSTERS}, or 0", got=str(self.clusters))
+            raise ConfigError(f"clusters must be from 0 to {MAX_CLUSTERS}, not {self.clusters}")
         if self.k_min_cluster_size < 1 or self.components < 1:
             raise ConfigError(
-                "clustering options",
-                expected="k_min_cluster_size and components of at least 1",
-                got=f"{self.k_min_cluster_size} and {self.components}",
+                f"k_min_cluster_size ({self.k_min_cluster_size}) and components ({self.components}) must be "
+                "at least 1"
             )
 
     def check_count(self, images: int) -> None:
         """Raise `ConfigError` if there are fewer images than clusters."""
         if images < self.clusters:
             raise ConfigError(
-                "more clusters than images",
-                expected=f"at most {images} clusters",
-                got=str(self.clusters),
+                f"there are more clusters than images ({self.clusters} for {images})",
                 hint="lower --clusters or generate more images",
             )
 
@@ -140,9 +137,7 @@ def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -
         labels, centroids = withhold_small(labels, centroids, least=options.k_min_cluster_size)
     if not len(centroids):
         raise ConfigError(
-            "every cluster is withheld",
-            expected=f"a cluster of at least {options.k_min_cluster_size} faces",
-            got=f"{len(images)} faces in {count} clusters",
+            f"every cluster is withheld: none of the {count} has {options.k_min_cluster_size} faces",
             hint="lower --k-min-cluster-size or --clusters",
         )
     return Clustering(

@@ -104,14 +104,14 @@ def open_array(path: Path) -> FaceSet:
     try:
         images = np.load(path, mmap_mode="r", allow_pickle=False)
     except (OSError, ValueError, EOFError) as error:
-        raise DatasetError(
-            "cannot read the array", expected="a NumPy file", got=f"{path}: {error}"
-        ) from error
+        raise DatasetError(f"cannot read the array {path} as a NumPy file: {error}") from error
     got = f"{images.dtype} {images.shape}" if isinstance(images, np.ndarray) else type(images).__name__
     if not isinstance(images, np.ndarray) or images.dtype != np.uint8 or images.shape[3:] != (3,):
-        raise DatasetError("not an array of images", expected="uint8 (N, H, W, 3)", got=got)
+        raise DatasetError(f"{path} is not an array of images: it must be uint8 (N, H, W, 3), not {got}")
     if not 1 <= len(images) <= MAX_IMAGES:
-        raise DatasetError("number of images", expected=f"1..{MAX_IMAGES}", got=str(len(images)))
+        raise DatasetError(
+            f"the number of images in {path} must be from 1 to {MAX_IMAGES}, not {len(images)}"
+        )
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     return FaceSet(
@@ -132,7 +132,7 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
         DatasetError: the path is missing, has no image, or images cannot be decoded.
     """
     if not path.exists():
-        raise DatasetError("data set not found", expected="a folder or a zip archive", got=str(path))
+        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
     census = Census()
     people = People(census)
     intake = Intake(resolution=resolution, census=census, progress=progress)

@@ -157,12 +157,11 @@ class Intake:
 
     def _check_fits(self, path: str, frame: Pixels) -> None:
         if len(self._frames) >= MAX_IMAGES:
-            raise DatasetError("too many images", expected=f"at most {MAX_IMAGES}", got="more")
+            raise DatasetError(f"the data set has too many images; the limit is {MAX_IMAGES}")
         if self._frames and frame.shape != self._frames[0].shape:
             raise DatasetError(
-                f"{path} differs in size",
-                expected=str(self._frames[0].shape[:2]),
-                got=str(frame.shape[:2]),
+                f"{path} differs in size from the first image: {frame.shape[:2]} instead of "
+                f"{self._frames[0].shape[:2]}"
             )
 
     def _add(self, name: str, path: str, frame: Pixels) -> None:
@@ -191,8 +190,7 @@ class Intake:
         if not self._frames:
             left = f", left out: {self._census.reasons()}" if self._census.left_out else ""
             raise DatasetError(
-                "no images in the data set",
-                expected=", ".join(item.name for item in PHOTOGRAPHS),
-                got=f"none in {source}{left}",
+                f"no images in the data set {source}{left}",
+                hint=f"the supported formats are {', '.join(item.name for item in PHOTOGRAPHS)}",
             )
         return np.stack(self._frames)

@@ -64,7 +64,7 @@ class People:
             if rows is None:
                 self._census.leave(UNUSED_TABLE)
                 self._census.remarks.append(
-                    f"{file.path} names nobody: expected columns file and identity, got {first_line(file)[:80]!r}"
+                    f"{file.path} names nobody: it needs the columns file and identity, but starts with {first_line(file)[:80]!r}"
                 )
                 return True
             named = self._read(file, rows)
@@ -107,7 +107,7 @@ class People:
                 named = _by_numbering(paths)
             if people := set(named) - {""}:
                 self._census.remarks.append(
-                    f"{len(people):,} people, one for each folder ({LABELS_NAME} would decide otherwise)"
+                    f"{len(people):,} people, one for each folder ({LABELS_NAME} would override this)"
                 )
         missing = named.count("")
         if missing:
@@ -117,7 +117,7 @@ class People:
                 else f"{missing:,} of {len(named):,} images have no person named"
             )
             self._census.remarks.append(
-                f"{who}: photographs of one person may lie on both sides of a split "
+                f"{who}: photographs of one person may be both trained on and held out "
                 f"(a {LABELS_NAME} with the columns file and identity names people)"
             )
         return tuple(named)

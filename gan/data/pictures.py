@@ -76,19 +76,15 @@ def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
             with open_picture(data) as picture:
                 colour = _decode(name, picture, resolution)
     except PictureUnreadable as error:
-        is_other = error.code == "image-format"
+        reason = "it is not an image" if error.code == "image-format" else error
         raise DatasetError(
-            f"{name} cannot be decoded",
-            expected="" if is_other else error.expected,
-            got="nothing that is an image" if is_other else error.got,
+            f"{name} cannot be decoded: {reason}",
             hint="install it, or save the file as JPEG"
             if error.code == "image-library"
             else "remove or repair this file",
         ) from error
     except (OSError, ValueError, SyntaxError) as error:
-        raise DatasetError(
-            f"{name} cannot be decoded", got=str(error), hint="remove or repair this file"
-        ) from error
+        raise DatasetError(f"{name} cannot be decoded: {error}", hint="remove or repair this file") from error
     return fit(colour, resolution)
 
 
@@ -109,9 +105,7 @@ def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Imag
     factor = _shrink_factor(picture.size)
     if factor > 1 and resolution is None:
         raise DatasetError(
-            f"{name} is too large",
-            expected=f"at most {MAX_SOURCE_PIXELS} pixels",
-            got=f"{picture.width}x{picture.height}",
+            f"{name} is too large: {picture.width}x{picture.height} is more than {MAX_SOURCE_PIXELS} pixels"
         )
     drafted = 1
     if factor > 1 and picture.format in {"JPEG", "MPO"}:
@@ -155,9 +149,8 @@ def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
     needed = max(needed, PIXEL_BYTES * (pixels // drafted**2 + SHRUNK_COPIES * shrunk))
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
-            f"{name} is too large",
-            expected=f"an image that can be decoded in {MAX_DECODER_BYTES >> 20} MiB",
-            got=f"{picture.width}x{picture.height} pixels, which take {needed >> 20} MiB",
+            f"{name} is too large: decoding its {picture.width}x{picture.height} pixels takes {needed >> 20} "
+            f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
             hint="save it smaller, or as a JPEG that is not progressive",
         )
 

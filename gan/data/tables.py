@@ -77,9 +77,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[Row] | None:
         DatasetError: the table is too large, or its text cannot be read for certain.
     """
     if file.size_bytes > MAX_TABLE_BYTES:
-        raise DatasetError(
-            f"{file.path} is too large", expected=f"at most {MAX_TABLE_BYTES} bytes", got=str(file.size_bytes)
-        )
+        raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
     form = _find_form(sample, is_header)
@@ -147,8 +145,7 @@ def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
         for number, line in enumerate(iter(lambda: text.readline(MAX_LINE_CHARACTERS + 1), ""), 1):
             if len(line) > MAX_LINE_CHARACTERS:
                 raise DatasetError(
-                    f"{file.path} line {number} is too long",
-                    expected=f"at most {MAX_LINE_CHARACTERS} characters",
+                    f"{file.path} line {number} is too long; the limit is {MAX_LINE_CHARACTERS} characters"
                 )
             yield line
 
@@ -169,7 +166,7 @@ def _rows(file: File, form: _Form) -> Iterator[Row]:
             raise _unreadable(file, form.encoding) from error
         except csv.Error as error:
             raise DatasetError(
-                f"{file.path} line {reader.line_num} cannot be read", expected="CSV in UTF-8", got=str(error)
+                f"{file.path} line {reader.line_num} cannot be read as CSV: {error}"
             ) from error
 
 
@@ -186,8 +183,7 @@ def _unreadable(file: File, encoding: str, form: str = "CSV") -> DatasetError:
                 break
     around = line[max(0, start - SHOWN_BYTES) : start + SHOWN_BYTES]
     return DatasetError(
-        f"{file.path} line {number} cannot be read",
-        expected=f"{form} in UTF-8",
-        got=around.strip().decode("ascii", "backslashreplace"),
+        f"{file.path} line {number} cannot be read as UTF-8: "
+        f"{around.strip().decode('ascii', 'backslashreplace')}",
         hint=f"save it as '{form} UTF-8'",
     )

@@ -40,7 +40,6 @@ def check_whole(folder: Path, faces: LabelledFaces) -> None:
     expected = batch_file_hashes(folder)
     if faces.file_hashes != expected:
         raise DatasetError(
-            f"{folder} is not as it was produced",
-            expected=f"the {len(expected)} images of its manifest",
-            got=f"{len(faces)} images, not all the same",
+            f"{folder} is not as it was produced: its {len(faces)} images are not the {len(expected)} of its "
+            "manifest"
         )

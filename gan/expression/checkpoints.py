@@ -47,9 +47,7 @@ class LoadedClassifier:
         checkpoint.
         """
         if self.training_digest != digest:
-            raise ConfigError(
-                f"{self.path} was trained on other data than {of}", expected=digest, got=self.training_digest
-            )
+            raise ConfigError(f"{self.path} was trained on other data than {of}")
 
 
 def save_classifier(
@@ -86,16 +84,12 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     _check_size(chosen)
     found = read_model(chosen, what="expression classifier", form=FORMAT)
     if found.about.get("classes") != list(CLASSES):
-        raise CheckpointError(
-            f"{chosen} was trained for other classes",
-            expected=", ".join(CLASSES),
-            got=str(found.about.get("classes")),
-        )
+        raise CheckpointError(f"{chosen} was trained for other classes than {', '.join(CLASSES)}")
     config = from_json(json.dumps(found.about.get("config")))
     module = ExpressionClassifier(config.classifier)
     partners = found.about.get("partners", [])
     if not isinstance(partners, list):
-        raise CheckpointError(f"partners in {chosen}", expected="a list", got=str(partners))
+        raise CheckpointError(f"{chosen} is damaged: its partners are not a list")
     for partner in partners:
         module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
     replace(found, weights=restored(found.weights)).fill(module)
@@ -111,6 +105,4 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
 
 def _check_size(path: Path) -> None:
     if path.is_file() and path.stat().st_size > MAX_FILE_BYTES:
-        raise CheckpointError(
-            "classifier file too large", expected=f"at most {MAX_FILE_BYTES} bytes", got=str(path)
-        )
+        raise CheckpointError(f"the classifier {path} is too large; the limit is {MAX_FILE_BYTES} bytes")

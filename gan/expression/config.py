@@ -62,29 +62,29 @@ class ClassifierConfig:
 
     def __post_init__(self) -> None:
         if not self.crop <= self.view <= MAX_ENLARGED:
-            raise ConfigError("enlarged", expected=f"0, or crop..{MAX_ENLARGED}", got=str(self.enlarged))
+            raise ConfigError(
+                f"enlarged must be 0 or from {self.crop} to {MAX_ENLARGED}, not {self.enlarged}"
+            )
         if self.trunk is Trunk.RESNET18 and (
             self.stem != RESNET_WIDTHS[0] or self.widths != RESNET_WIDTHS[: len(self.widths)]
         ):
             raise ConfigError(
-                "stem and widths of ResNet-18",
-                expected=f"{RESNET_WIDTHS[0]} and the first of {RESNET_WIDTHS}",
-                got=f"{self.stem} and {self.widths}",
+                f"ResNet-18 needs stem {RESNET_WIDTHS[0]} and widths that start like {RESNET_WIDTHS}, not "
+                f"{self.stem} and {self.widths}"
             )
         if not MIN_CROP <= self.crop <= self.resolution <= MAX_RESOLUTION:
             raise ConfigError(
-                "sides of the classifier",
-                expected=f"{MIN_CROP} <= crop <= resolution <= {MAX_RESOLUTION}",
-                got=f"crop {self.crop}, resolution {self.resolution}",
+                f"the sides must satisfy {MIN_CROP} <= crop ({self.crop}) <= resolution ({self.resolution}) "
+                f"<= {MAX_RESOLUTION}"
             )
         channels = (self.stem, *self.widths, self.features, self.module, self.hidden)
         if not self.widths or not all(1 <= width <= MAX_WIDTH for width in channels):
-            raise ConfigError("widths of the classifier", expected=f"1..{MAX_WIDTH}", got=str(channels))
+            raise ConfigError(f"the widths of the classifier must be from 1 to {MAX_WIDTH}, not {channels}")
         if not 0.0 <= self.dropout < 1.0:
-            raise ConfigError("dropout", expected="0 <= dropout < 1", got=str(self.dropout))
+            raise ConfigError(f"dropout must be at least 0 and below 1, not {self.dropout}")
         if self.last_side < 2:
             raise ConfigError(
-                "too many halvings", expected="a side of at least 2 before the pooling", got=str(self.widths)
+                f"the widths {self.widths} need too many halvings for an input side of {self.view}"
             )
 
     @property
@@ -139,21 +139,17 @@ class ExpressionConfig:
 
     def __post_init__(self) -> None:
         if not 2 <= self.batch <= MAX_BATCH:
-            raise ConfigError("batch size", expected=f"2..{MAX_BATCH}", got=str(self.batch))
+            raise ConfigError(f"the batch size must be from 2 to {MAX_BATCH}, not {self.batch}")
         if self.total_images < self.batch:
             raise ConfigError(
-                "too few images to train on",
-                expected=f"at least one batch of {self.batch}",
-                got=str(self.total_images),
+                f"too few images to train on: {self.total_images} is less than one batch of {self.batch}"
             )
         if not MIN_CROP <= self.small_crop <= self.classifier.view:
             raise ConfigError(
-                "side of the first views",
-                expected=f"{MIN_CROP}..{self.classifier.view}",
-                got=str(self.small_crop),
+                f"small_crop must be from {MIN_CROP} to {self.classifier.view}, not {self.small_crop}"
             )
         if not 0.0 < self.decay_share <= 1.0:
-            raise ConfigError("decay share", expected="above 0, up to 1", got=str(self.decay_share))
+            raise ConfigError(f"the decay share must be above 0 and at most 1, not {self.decay_share}")
 
     @property
     def steps(self) -> int:
@@ -273,7 +269,7 @@ PRESETS: Final = {
 def find_preset(name: str) -> ExpressionConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
-        raise ConfigError("unknown preset", expected=", ".join(PRESETS), got=name)
+        raise ConfigError(f"unknown preset {name}", hint=f"choose one of {', '.join(PRESETS)}")
     return PRESETS[name]
 
 
@@ -287,5 +283,5 @@ def from_json(text: str) -> ExpressionConfig:
     try:
         loaded: object = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise ConfigError("configuration is not JSON", got=str(error)) from error
+        raise ConfigError(f"the configuration is not JSON: {error}") from error
     return ExpressionConfig(**read_fields(ExpressionConfig, loaded))

@@ -137,7 +137,7 @@ def open_faces(
         DatasetError: nothing there, an image or table cannot be read, a class is unknown or missing.
     """
     if not path.exists():
-        raise DatasetError("data set not found", expected="a folder or a zip archive", got=str(path))
+        raise DatasetError(f"data set not found: {path}", hint="name a folder or a zip archive")
     census = Census()
     intake = Intake(
         resolution=resolution, census=census, once_anywhere=False, finish=to_grey, progress=progress
@@ -211,9 +211,8 @@ def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> lis
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
             raise DatasetError(
-                "FERPlus' votes are about other faces",
-                expected=f"as many rows as votes, {len(labels.votes)}",
-                got=str(len(rows)),
+                f"FERPlus' votes are about other faces: there are {len(labels.votes)} votes for {len(rows)} "
+                "rows"
             )
         rows = dict(zip(rows, labels.votes, strict=True))
     others = [number for number in range(len(intake.paths)) if number not in rows]
@@ -259,7 +258,7 @@ def with_selection(faces: LabelledFaces) -> LabelledFaces:
         for usage, image in zip(faces.usages, faces.images, strict=True)
     ]
     faces.census.remarks.append(
-        f"no image is for selection: {usages.count(SELECTION):,} training images choose the checkpoint instead"
+        f"the data set has no validation images, so {usages.count(SELECTION):,} training images choose the checkpoint"
     )
     return replace(faces, usages=tuple(usages))
 

@@ -48,9 +48,7 @@ def predict(
     """
     side = module.config.resolution
     if images.ndim != 3 or images.shape[1:] != (side, side):
-        raise DatasetError(
-            "images for the classifier", expected=f"(N, {side}, {side})", got=str(images.shape)
-        )
+        raise DatasetError(f"the classifier needs images of shape (N, {side}, {side}), not {images.shape}")
     where = device.torch_device
     module = module.to(where)
 

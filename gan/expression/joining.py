@@ -22,7 +22,7 @@ def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -
         ConfigError: they are too few or too many, differ in their data or the side of their images, or one is `out`.
     """
     if len(paths) < 2:
-        raise ConfigError("classifiers to join", expected="at least 2", got=str(len(paths)))
+        raise ConfigError(f"joining needs at least 2 classifiers, not {len(paths)}")
     first, *others = parts = [load_classifier(path) for path in paths]
     if out.exists() and any(out.samefile(part.path) for part in parts):
         raise ConfigError(f"{out} is one of the classifiers to join", hint="choose another --out")

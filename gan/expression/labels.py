@@ -122,9 +122,8 @@ def row_label(file: File, row: Row) -> Label:
     number = numbers.pop() if len(numbers) == 1 else None
     if number is None:
         raise DatasetError(
-            f"{file.path} line {row.line}: class",
-            expected=f"one of {', '.join(CLASSES)}",
-            got=" and ".join(words),
+            f"{file.path} line {row.line}: the class {' and '.join(words)!r:.80} is not one of "
+            f"{', '.join(CLASSES)}"
         )
     return Label(number=number, usage=usage_of(row.value(USAGE_COLUMNS)))
 
@@ -150,9 +149,8 @@ class Labels:
             rows = read_table(file, _is_header)
             if rows is None:
                 raise DatasetError(
-                    f"{file.path} is no table of expressions",
-                    expected="columns file and name or label",
-                    got=first_line(file),
+                    f"{file.path} is not a table of expressions: it starts with {first_line(file)[:80]!r}",
+                    hint="it needs the columns file and name or label",
                 )
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(Rows(folder=file.path[: -len(name)], values=values))
@@ -196,15 +194,13 @@ def _settle(path: str, row: Label | None) -> Label:
         if by_folder is None:
             raise DatasetError(
                 f"{path} has no known class",
-                expected=f"a folder called {', '.join(CLASSES)}, or a row of {LABELS_NAME}",
-                got=f"folder {folder!r}",
+                hint=f"list it in {LABELS_NAME}, or put it into one of the folders {', '.join(CLASSES)}",
             )
         return Label(number=by_folder, usage=usage)
     if by_folder is not None and row.number is not None and by_folder != row.number:
         raise DatasetError(
-            f"{path} has two classes",
-            expected=f"{CLASSES[by_folder]}, its folder",
-            got=f"{CLASSES[row.number]} in {LABELS_NAME}",
+            f"{path} has two classes: {CLASSES[by_folder]} by its folder, and {CLASSES[row.number]} in "
+            f"{LABELS_NAME}"
         )
     return Label(number=row.number, usage=row.usage or usage)
 
@@ -214,9 +210,7 @@ def _elected(file: File, row: Row) -> Label:
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}
     except ValueError as error:
-        raise DatasetError(
-            f"{file.path} line {row.line}: votes", expected="numbers", got=str(error)
-        ) from error
+        raise DatasetError(f"{file.path} line {row.line}: votes must be numbers ({error})") from error
     most = max(votes.values())
     names = [name for name, count in votes.items() if count == most]
     number = class_number(names[0]) if len(names) == 1 else None

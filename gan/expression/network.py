@@ -76,13 +76,12 @@ class ExpressionClassifier(nn.Module):
         """
         if other.config.resolution != self.config.resolution:
             raise ConfigError(
-                "side of the images of a classifier to join",
-                expected=str(self.config.resolution),
-                got=str(other.config.resolution),
+                f"cannot join classifiers for image sides of {self.config.resolution} and "
+                f"{other.config.resolution}"
             )
         count = len(self.members) + len(other.members)
         if count > MAX_MEMBERS:
-            raise ConfigError("networks in one classifier", expected=f"at most {MAX_MEMBERS}", got=str(count))
+            raise ConfigError(f"one classifier can have at most {MAX_MEMBERS} networks, not {count}")
         self.partners.extend(other.members)
         other.partners = nn.ModuleList()
 

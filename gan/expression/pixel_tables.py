@@ -45,13 +45,11 @@ def _read(file: File, row: Row) -> PixelRow:
         levels = bytes(map(int, row.cells.get(PIXELS, "").split()))
     except ValueError as error:
         raise DatasetError(
-            f"{file.path} line {row.line}: pixels", expected="numbers from 0 to 255", got=str(error)
+            f"{file.path} line {row.line}: pixels must be numbers from 0 to 255 ({error})"
         ) from error
     side = math.isqrt(len(levels))
     if not levels or side * side != len(levels):
-        raise DatasetError(
-            f"{file.path} line {row.line}: pixels", expected="a square", got=f"{len(levels)} numbers"
-        )
+        raise DatasetError(f"{file.path} line {row.line}: {len(levels)} pixels do not form a square")
     label = None
     if any(map(row.cells.get, CLASS_COLUMNS)):
         label = row_label(file, row)

@@ -41,9 +41,8 @@ def restored(stored: Mapping[str, Tensor]) -> dict[str, Tensor]:
         if value.dtype is torch.int8:
             step = weights.pop(name + STEP, None)
             if step is None or step.shape != (*value.shape[:1], *[1] * (value.ndim - 1)):
-                got = "none" if step is None else str(tuple(step.shape))
                 raise CheckpointError(
-                    f"steps of the classifier's {name}", expected="one for each output", got=got
+                    f"the classifier's file is damaged: the 8-bit weights {name} lack their scales"
                 )
             weights[name] = value * step
     return weights

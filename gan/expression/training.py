@@ -46,10 +46,10 @@ class ExpressionTrainer:
     def __init__(self, config: ExpressionConfig, faces: LabelledFaces, device: Device) -> None:
         if len(faces) < config.batch:
             raise DatasetError(
-                "data set smaller than a batch", expected=str(config.batch), got=str(len(faces))
+                f"the data set ({len(faces)} images) is smaller than a batch of {config.batch}"
             )
         if bool((faces.labels == UNLABELLED).any()):
-            raise DatasetError("training images without a class", expected="all labelled", got="some are not")
+            raise DatasetError("the training set has images without a class")
         self.config = config
         self.device = device
         self.step = 0
@@ -85,9 +85,8 @@ class ExpressionTrainer:
         shapes = [member.config for member in parent.module.members]
         if shapes != [self.config.classifier]:
             raise CheckpointError(
-                f"cannot begin with {parent.path}",
-                expected=f"one network of the preset {self.config.preset}",
-                got=parent.config.preset if len(shapes) == 1 else f"{len(shapes)} joined networks",
+                f"cannot start from {parent.path}: it is not a single network of the preset "
+                f"{self.config.preset}"
             )
         for module in (self.network, self.average.module):
             module.load_state_dict(parent.module.state_dict())
@@ -160,9 +159,7 @@ class ExpressionTrainer:
         values = {"loss": float(self._loss) / steps, "training_accuracy": float(self._right) / steps}
         if not np.isfinite(values["loss"]):
             raise TrainingDivergedError(
-                f"training diverged at image {self.images_seen}",
-                expected="a finite loss",
-                got=str(values["loss"]),
+                f"training diverged at image {self.images_seen}: the loss is {values['loss']}",
                 hint="start again with a lower --learning-rate",
             )
         self._loss.zero_()
@@ -206,17 +203,14 @@ class ExpressionTrainer:
         )
         if rescheduled != self.config:
             raise CheckpointError(
-                "the training state belongs to another configuration",
-                expected="the options that it was started with",
-                got=differences(before, self.config),
+                f"the training state belongs to another configuration ({differences(before, self.config)})",
                 hint="start a new run folder, or drop the options that changed",
             )
         limit = min(before.decay_start_images, self.config.decay_start_images)
         if images_seen > limit:
             raise CheckpointError(
-                "the run's end cannot change once the learning rate falls",
-                expected=f"a state of at most {limit} images",
-                got=f"{images_seen} images",
+                f"the run's end cannot change once the learning rate falls, which is after {limit} images; "
+                f"the run is at {images_seen}",
                 hint=f"resume with --images {before.total_images} --decay-share {before.decay_share}",
             )
 

@@ -48,9 +48,7 @@ def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord
     data = target.read_bytes()
     if len(data) > MAX_EMBEDDED_BYTES:
         target.unlink()
-        raise CheckpointError(
-            "too large to embed", expected=f"at most {MAX_EMBEDDED_BYTES} bytes", got=str(len(data))
-        )
+        raise CheckpointError(f"{source} is too large to embed; the limit is {MAX_EMBEDDED_BYTES} bytes")
     digest = hashlib.sha256(data).digest()
     write_stages(folder, [_stored_in_half(record, digest) for record in stages])
     return digest

@@ -85,7 +85,7 @@ class Renderer:
         first_way: bool = False,
     ) -> None:
         if not 1 <= micro_batch <= MAX_MICRO_BATCH:
-            raise ConfigError("micro-batch", expected=f"1..{MAX_MICRO_BATCH}", got=str(micro_batch))
+            raise ConfigError(f"the micro-batch size must be from 1 to {MAX_MICRO_BATCH}, not {micro_batch}")
         self.seed = seed
         self.micro_batch = micro_batch
         self._device = device
@@ -100,9 +100,8 @@ class Renderer:
         """Yield (index, (H, W, 3) uint8) for ascending indices."""
         if list(indices) != sorted(set(indices)) or not all(0 <= i <= MAX_INDEX for i in indices):
             raise ConfigError(
-                "generator indices",
-                expected=f"ascending ones from 0 to {MAX_INDEX}",
-                got=f"{indices[0]} to {indices[-1]}",
+                f"generator indices must ascend between 0 and {MAX_INDEX}, but go from {indices[0]} to "
+                f"{indices[-1]}"
             )
         wanted = [
             (block, list(members))

@@ -65,9 +65,8 @@ def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
         loaded, _ = open_generator(checkpoint)
     if loaded.digest != model:
         raise OtherModelError(
-            "checkpoint",
-            expected=f"the registered model, SHA-256 {model.hex()}",
-            got=f"{checkpoint or 'the embedded generator'}, SHA-256 {loaded.digest.hex()}",
+            f"{checkpoint or 'the built-in generator'} is not the registered model",
+            hint=f"use the generator with SHA-256 {model.hex()}",
         )
     return loaded
 

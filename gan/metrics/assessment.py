@@ -32,7 +32,9 @@ def assess_run(
     """
     least = min(run.training_images, run.heldout_images)
     if count > least:
-        raise DatasetError("too few faces to evaluate with", expected=f"at most {least}", got=str(count))
+        raise DatasetError(
+            f"too few faces to evaluate with: {count} are requested, but only {least} available"
+        )
     loaded = load_generator(run.folder / GENERATOR_FILE)
     renderer = Renderer(loaded, seed=EVALUATION_SEED, device=run.trainer.device)
     generated = np.stack([pixels for _, pixels in renderer.render(range(count))])

@@ -68,7 +68,8 @@ def _check_file(path: Path, expected: str) -> None:
         raise CheckpointError(f"cannot read {path}: {error.strerror}", hint=_BY_HAND) from error
     if digest != expected:
         raise CheckpointError(
-            f"{path} is not {path.name} of {REPOSITORY}", expected=expected, got=digest, hint=_BY_HAND
+            f"{path} is not {path.name} of {REPOSITORY}: its SHA-256 is {digest}, not {expected}",
+            hint=_BY_HAND,
         )
 
 
@@ -80,5 +81,5 @@ def _download() -> Path:
     except (
         Exception
     ) as error:  # errors of its HTTP library pass through, and that library changes between releases
-        raise CheckpointError("cannot download DINOv2-small", got=str(error), hint=_BY_HAND) from error
+        raise CheckpointError(f"cannot download DINOv2-small: {error!s:.300}", hint=_BY_HAND) from error
     return paths[0].parent

@@ -29,9 +29,8 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
     for name in SAME:
         if earlier.get(name) != found.facts[name]:
             raise ReportError(
-                f"the earlier evaluation is of another {name}",
-                expected=str(found.facts[name]),
-                got=str(earlier.get(name)),
+                f"the earlier evaluation has another {name}: {earlier.get(name)} instead of "
+                f"{found.facts[name]}"
             )
     own = {measure.name for measure in found.measures}
     told = earlier.get("discriminator")
@@ -40,7 +39,7 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
         judgement = Judgement.from_json(told) if isinstance(told, dict) else None
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
-            "the earlier evaluation is damaged", expected="what evaluate --out wrote", got=repr(error)
+            f"the earlier evaluation is damaged ({error!r})", hint="run facechain evaluate again"
         ) from error
     kept = tuple(measure for measure in measures if measure.name not in own)
     return replace(found, measures=(*kept, *found.measures), judgement=found.judgement or judgement)
@@ -54,5 +53,5 @@ def read_earlier(folder: Path) -> dict[str, Any]:
     """
     document = read_document(folder / REPORT_FILE)
     if document is None:
-        raise ReportError("no earlier evaluation", expected=f"a folder with {REPORT_FILE}", got=str(folder))
+        raise ReportError(f"there is no earlier evaluation in {folder}: {REPORT_FILE} is missing")
     return document

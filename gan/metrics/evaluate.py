@@ -157,15 +157,14 @@ def _split(faces: FaceSet, loaded: LoadedGenerator, options: EvaluationOptions) 
     side = loaded.config.generator.resolution
     if faces.resolution != side:
         raise DatasetError(
-            "faces of another size than the generator's", expected=f"{side}x{side}", got=str(faces.resolution)
+            f"the faces have another size than the generator's: {faces.resolution} pixels instead of {side}"
         )
     training, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     least = min(len(training), len(held_out), options.count)
     if least < LEAST_IMAGES:
         raise DatasetError(
-            "too few faces to evaluate with",
-            expected=f"at least {LEAST_IMAGES} generated, held-out and training faces",
-            got=f"{options.count}, {len(held_out)} and {len(training)}",
+            f"too few faces to evaluate with: {options.count} generated, {len(held_out)} held-out and "
+            f"{len(training)} training faces; at least {LEAST_IMAGES} of each are needed"
         )
     return training, held_out
 
@@ -203,11 +202,7 @@ def _judge(loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: D
     state = load_state(path)
     config = from_json(str(state.get("config")))
     if config != loaded.config:
-        raise CheckpointError(
-            "the training state beside the generator is of another run",
-            expected=loaded.config.preset,
-            got=str(path),
-        )
+        raise CheckpointError(f"the training state {path} belongs to another run than the generator")
     discriminator = make_discriminator(config.discriminator)
     discriminator.load_state_dict(state_tensors(state, "discriminator"))
     discriminator.eval().to(device.torch_device)

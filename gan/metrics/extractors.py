@@ -97,7 +97,7 @@ def open_network(
         return ResNet18(resnet_weights)
     if name == DINOV2:
         return Dinov2Small(dinov2_weights)
-    raise ConfigError("unknown feature network", expected=", ".join(NAMES), got=name)
+    raise ConfigError(f"unknown feature network {name}", hint=f"choose one of {', '.join(NAMES)}")
 
 
 class EfficientNetLite0:
@@ -255,7 +255,7 @@ def _load_inception(weights: Path) -> torch.nn.Module:
     except Exception as error:  # torch raises a dozen unrelated types for a damaged file
         first = str(error).splitlines()[0] if str(error) else type(error).__name__
         raise ConfigError(
-            "not weights of Inception", expected=INCEPTION_FILE, got=f"{weights}: {first}"
+            f"{weights} does not contain weights of Inception ({first:.300})", hint=f"use {INCEPTION_FILE}"
         ) from error
     return module
 
@@ -265,6 +265,4 @@ def _digest(path: Path) -> str:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:
-        raise ConfigError(
-            "cannot read the weights", expected="a file", got=f"{path}: {error.strerror}"
-        ) from error
+        raise ConfigError(f"cannot read the weights {path}: {error.strerror}") from error

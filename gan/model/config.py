@@ -89,14 +89,13 @@ class GeneratorConfig:
 
     def __post_init__(self) -> None:
         if self.family is Family.PERCEPTUAL:
-            raise ConfigError("family of the generator", expected="dcgan or residual", got=str(self.family))
+            raise ConfigError(f"generator.family must be dcgan or residual, not {self.family}")
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if (self.family is Family.RESIDUAL) != (self.norm is Norm.NONE):
             raise ConfigError(
-                "normalisation of the generator",
-                expected="none for the residual family, batch or group for dcgan",
-                got=f"{self.norm} for {self.family}",
+                f"generator.norm={self.norm} does not fit the family {self.family}",
+                hint="use none for residual, and batch or group for dcgan",
             )
 
 
@@ -123,9 +122,7 @@ class DiscriminatorConfig:
         _check_resolution(self.resolution, _doublings(self.family, self.widths))
         _check_layers(self.resolution, self.attention, self.depth)
         if self.attention and self.family is not Family.RESIDUAL:
-            raise ConfigError(
-                "attention in the discriminator", expected="the residual family", got=str(self.family)
-            )
+            raise ConfigError(f"attention in the discriminator needs the residual family, not {self.family}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,7 +144,7 @@ class LossConfig:
 
     def __post_init__(self) -> None:
         if self.single_pass and self.kind is not LossKind.RPGAN:
-            raise ConfigError("loss.single_pass", expected=f"the loss {LossKind.RPGAN}", got=str(self.kind))
+            raise ConfigError(f"loss.single_pass needs the loss {LossKind.RPGAN}, not {self.kind}")
 
     @property
     def penalised(self) -> bool:
@@ -171,17 +168,18 @@ class OptimizerConfig:
     def __post_init__(self) -> None:
         for name in ("beta1", "beta2", "beta2_end"):
             if not 0 <= getattr(self, name) < 1:
-                raise ConfigError(f"optimizer.{name}", expected="0 <= x < 1", got=str(getattr(self, name)))
+                raise ConfigError(
+                    f"optimizer.{name} must be at least 0 and below 1, not {getattr(self, name)}"
+                )
         for name in ("learning_rate", "learning_rate_end"):
             if not 0 < getattr(self, name) <= LEARNING_RATE_MAX:
                 raise ConfigError(
-                    f"optimizer.{name}",
-                    expected=f"0 < x <= {LEARNING_RATE_MAX}",
-                    got=str(getattr(self, name)),
+                    f"optimizer.{name} must be above 0 and at most {LEARNING_RATE_MAX}, not "
+                    f"{getattr(self, name)}"
                 )
         if not 0 < self.generator_share <= 1:
             raise ConfigError(
-                "optimizer.generator_share", expected="0 < x <= 1", got=str(self.generator_share)
+                f"optimizer.generator_share must be above 0 and at most 1, not {self.generator_share}"
             )
 
 
@@ -203,17 +201,16 @@ class PrivacyConfig:
     def __post_init__(self) -> None:
         if not self.active:
             if self.epsilon:
-                raise ConfigError("privacy.unit", expected="image or identity for a budget", got="none")
+                raise ConfigError("a privacy budget needs privacy.unit to be image or identity")
             return
         for name, least, most in PRIVACY_RANGES:
             value = getattr(self, name)
             if not least < value <= most:
-                raise ConfigError(f"privacy.{name}", expected=f"{least:g} < x <= {most:g}", got=str(value))
+                raise ConfigError(f"privacy.{name} must be above {least:g} and at most {most:g}, not {value}")
         if not 0 <= self.noise_multiplier <= MAX_NOISE or not 0 <= self.fake_steps <= MAX_FAKE_STEPS:
             raise ConfigError(
-                "privacy.noise_multiplier and privacy.fake_steps",
-                expected=f"0..{MAX_NOISE:g} and 0..{MAX_FAKE_STEPS}",
-                got=f"{self.noise_multiplier} and {self.fake_steps}",
+                f"privacy.noise_multiplier must be from 0 to {MAX_NOISE:g} and privacy.fake_steps from 0 to "
+                f"{MAX_FAKE_STEPS}, not {self.noise_multiplier} and {self.fake_steps}"
             )
 
     @property
@@ -269,28 +266,23 @@ class TrainingConfig:
         self._check_start()
         self._check_matching()
         if not 1 <= self.batch <= MAX_BATCH:
-            raise ConfigError("batch size", expected=f"1..{MAX_BATCH}", got=str(self.batch))
+            raise ConfigError(f"the batch size must be from 1 to {MAX_BATCH}, not {self.batch}")
         if self.total_images < self.batch:
             raise ConfigError(
-                "too few images to train on",
-                expected=f"at least one batch of {self.batch}",
-                got=str(self.total_images),
+                f"too few images to train on: {self.total_images} is less than one batch of {self.batch}"
             )
         if not 0 <= self.shift <= self.generator.resolution // 2:
-            raise ConfigError("shift", expected=f"0..{self.generator.resolution // 2}", got=str(self.shift))
+            raise ConfigError(f"shift must be from 0 to {self.generator.resolution // 2}, not {self.shift}")
         if self.discriminator.family is Family.PERCEPTUAL and (
             self.loss.penalised or not self.loss.single_pass
         ):
             raise ConfigError(
-                "loss for a perceptual discriminator",
-                expected="loss.single_pass=true, and both penalties 0",
-                got=str(self.loss),
+                "a perceptual discriminator needs loss.single_pass=true and both penalties at 0"
             )
         if self.generator.resolution != self.discriminator.resolution:
             raise ConfigError(
-                "generator and discriminator differ in resolution",
-                expected=str(self.generator.resolution),
-                got=str(self.discriminator.resolution),
+                f"generator and discriminator differ in resolution: {self.generator.resolution} and "
+                f"{self.discriminator.resolution}"
             )
 
     def _check_matching(self) -> None:
@@ -300,12 +292,11 @@ class TrainingConfig:
             return
         if not MIN_MATCHING_SIDE <= self.matching_side <= MAX_MATCHING_SIDE:
             raise ConfigError(
-                "matching_side",
-                expected=f"{MIN_MATCHING_SIDE}..{MAX_MATCHING_SIDE}, or 0 without adapt",
-                got=str(self.matching_side),
+                f"matching_side must be from {MIN_MATCHING_SIDE} to {MAX_MATCHING_SIDE}, or 0 without adapt, "
+                f"not {self.matching_side}"
             )
         if self.shift:
-            raise ConfigError("shift with a matching_side", expected="0", got=str(self.shift))
+            raise ConfigError(f"shift must be 0 with a matching_side, not {self.shift}")
         if self.adapt and self.flip:
             raise ConfigError("adaptation reads each face once and does not mirror it", hint="set flip=false")
         if self.privacy.active and not self.adapt:
@@ -316,14 +307,13 @@ class TrainingConfig:
 
     def _check_start(self) -> None:
         if self.start_sha256 and not re.fullmatch(r"[0-9a-f]{64}", self.start_sha256):
-            raise ConfigError("start_sha256", expected="64 hex digits, or nothing", got=self.start_sha256)
+            raise ConfigError(f"start_sha256 must be empty or 64 hex digits, not {self.start_sha256}")
         if self.start_parts and hash_of_parts(self.start_parts) != self.start_sha256:
-            raise ConfigError("start_parts", expected="hashes that start_sha256 fits", got=self.start_parts)
+            raise ConfigError("start_sha256 is not the hash of start_parts", hint="let --from set both")
         if not 0 <= self.discriminator_lead_images <= self.total_images:
             raise ConfigError(
-                "discriminator_lead_images",
-                expected=f"0..{self.total_images}, the images of the run",
-                got=str(self.discriminator_lead_images),
+                f"discriminator_lead_images must be from 0 to the run's {self.total_images} images, not "
+                f"{self.discriminator_lead_images}"
             )
 
     @property
@@ -340,7 +330,7 @@ def hash_of_parts(parts: str) -> str:
     """
     if not re.fullmatch(rf"[0-9a-f]{{64}}( [0-9a-f]{{64}}){{0,{MAX_START_PARTS - 1}}}", parts):
         raise ConfigError(
-            "generators to begin with", expected=f"up to {MAX_START_PARTS} hashes of files", got=parts
+            f"a run can start from at most {MAX_START_PARTS} generators, each named by its SHA-256"
         )
     return hashlib.sha256(bytes.fromhex(parts)).hexdigest()
 
@@ -353,22 +343,20 @@ def _check_layers(resolution: int, attention: tuple[int, ...], depth: int) -> No
     for side in attention:
         if side >= resolution or side < BASE_RESOLUTION:
             raise ConfigError(
-                "attention outside the network",
-                expected=f"resolutions from {BASE_RESOLUTION} below {resolution}",
-                got=str(side),
+                f"attention needs a resolution of at least {BASE_RESOLUTION} and below {resolution}, not "
+                f"{side}"
             )
     if not 1 <= depth <= MAX_DEPTH:
-        raise ConfigError("residual blocks", expected=f"1..{MAX_DEPTH}", got=str(depth))
+        raise ConfigError(f"depth must be from 1 to {MAX_DEPTH} residual blocks, not {depth}")
 
 
 def _check_resolution(resolution: int, doublings: int) -> None:
     if not MIN_RESOLUTION <= resolution <= MAX_RESOLUTION:
-        raise ConfigError("resolution", expected=f"{MIN_RESOLUTION}..{MAX_RESOLUTION}", got=str(resolution))
+        raise ConfigError(f"resolution must be from {MIN_RESOLUTION} to {MAX_RESOLUTION}, not {resolution}")
     if BASE_RESOLUTION << doublings != resolution:
         raise ConfigError(
-            "one width per doubling",
-            expected=f"widths that take {BASE_RESOLUTION} to {resolution}",
-            got=f"{doublings} widths",
+            f"the widths give a resolution of {BASE_RESOLUTION << doublings}, not {resolution}",
+            hint="give one width per doubling",
         )
 
 
@@ -385,7 +373,7 @@ def from_json(text: str) -> TrainingConfig:
     try:
         loaded: object = json.loads(text)
     except (ValueError, RecursionError) as error:
-        raise ConfigError("configuration is not JSON", got=str(error)) from error
+        raise ConfigError(f"the configuration is not JSON: {error}") from error
     return TrainingConfig(**read_fields(TrainingConfig, loaded))
 
 
@@ -401,13 +389,13 @@ def override(config: TrainingConfig, assignments: Sequence[str]) -> TrainingConf
     for assignment in assignments:
         path, separator, text = assignment.partition("=")
         if not separator:
-            raise ConfigError("not an assignment", expected="FIELD=VALUE", got=assignment)
+            raise ConfigError(f"{assignment} is not an assignment", hint="write FIELD=VALUE")
         *parts, last = path.strip().split(".")
         target: Any = fields
         for part in parts:
             target = target.get(part) if isinstance(target, dict) else None
         if not isinstance(target, dict) or last not in target or isinstance(target[last], dict):
-            raise ConfigError("no such field", expected=", ".join(_flat(fields)), got=path)
+            raise ConfigError(f"no such field: {path}", hint=f"choose one of {', '.join(_flat(fields))}")
         target[last] = _read_value(text)
     return from_json(json.dumps(fields))
 
@@ -444,17 +432,13 @@ def read_fields(kind: type, loaded: object) -> dict[str, Any]:
         ConfigError: a field is unknown, missing, or of another type.
     """
     if not isinstance(loaded, Mapping):
-        raise ConfigError(f"{kind.__name__} must be an object", got=type(loaded).__name__)
+        raise ConfigError(f"{kind.__name__} must be an object, not {type(loaded).__name__}")
     hints = get_type_hints(kind)
     optional = {item.name for item in dataclasses.fields(kind) if item.default is not dataclasses.MISSING}
     unknown = sorted(set(loaded) - set(hints))
     missing = sorted(set(hints) - set(loaded) - optional)
     if unknown or missing:
-        raise ConfigError(
-            f"fields of {kind.__name__}",
-            expected=", ".join(sorted(hints)),
-            got=f"unknown {unknown}, missing {missing}",
-        )
+        raise ConfigError(f"wrong fields in {kind.__name__}: unknown {unknown!s:.300}, missing {missing}")
     return {name: _value(name, hints[name], loaded[name]) for name in hints if name in loaded}
 
 
@@ -465,15 +449,15 @@ def _value(name: str, hint: object, value: object) -> object:
         try:
             return hint(str(value))
         except ValueError as error:
-            raise ConfigError(name, expected=", ".join(hint), got=repr(value)) from error
+            raise ConfigError(f"{name} must be one of {', '.join(hint)}, not {value!r:.80}") from error
     if hint in (bool, int, str):
         if type(value) is not hint:
-            raise ConfigError(name, expected=hint.__name__, got=repr(value))
+            raise ConfigError(f"{name} must be of type {hint.__name__}, not {value!r:.80}")
         return value
     if hint is float:
         if isinstance(value, bool) or not isinstance(value, int | float):
-            raise ConfigError(name, expected="a number", got=repr(value))
+            raise ConfigError(f"{name} must be a number, not {value!r:.80}")
         return float(value)
     if not isinstance(value, list) or not all(type(item) is int for item in value):
-        raise ConfigError(name, expected="a list of integers", got=repr(value))
+        raise ConfigError(f"{name} must be a list of integers, not {value!r:.80}")
     return tuple(value)

@@ -112,8 +112,8 @@ def weights_path() -> Path:
     found = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools
     if found is None or not found.submodule_search_locations:
         raise MissingPackageError(
-            "the face embedding is not installed",
-            expected=f"{kept}, or the package face-recognition-models",
+            f"the face embedding is not installed: neither {kept} nor the package face-recognition-models "
+            "exists",
             hint="pip install 'facechain-node[face]'",
         )
     return Path(found.submodule_search_locations[0]) / FILE
@@ -143,7 +143,9 @@ class _Weights:
         self._position = 0
         digest = hashlib.sha256(self._data).hexdigest()
         if digest != SHA256:
-            raise CheckpointError(f"{path} is not dlib's face embedding", expected=SHA256, got=digest)
+            raise CheckpointError(
+                f"{path} is not dlib's face embedding: its SHA-256 is {digest}, not {SHA256}"
+            )
 
     def matrix(self, rows: int, columns: int = 1) -> Tensor:
         """Read the next tensor of this shape: a length-prefixed version and four sizes, then float32 values."""

@@ -222,5 +222,5 @@ def deviations(preset: str) -> tuple[str, ...]:
 def find_preset(name: str) -> TrainingConfig:
     """Return the preset with this name, or raise `ConfigError`."""
     if name not in PRESETS:
-        raise ConfigError("unknown preset", expected=", ".join(sorted(PRESETS)), got=name)
+        raise ConfigError(f"unknown preset {name}", hint=f"choose one of {', '.join(sorted(PRESETS))}")
     return PRESETS[name]

@@ -29,7 +29,7 @@ def open_resnet_weights(path: Path | None) -> dict[str, Tensor]:
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
     if digest != SHA256:
-        raise CheckpointError(f"{path} is not {FILE} of {REPOSITORY}", expected=SHA256, got=digest)
+        raise CheckpointError(f"{path} is not {FILE} of {REPOSITORY}: its SHA-256 is {digest}, not {SHA256}")
     return load_file(path)
 
 
@@ -39,9 +39,7 @@ def _download() -> Path:
         from huggingface_hub import hf_hub_download
     except ImportError as error:
         raise MissingPackageError(
-            "cannot download ResNet-18",
-            expected="the package huggingface-hub",
-            got=str(error),
+            f"cannot download ResNet-18 without the package huggingface-hub ({error})",
             hint=f"pip install 'facechain-node[pretrained]', or {by_hand}",
         ) from error
     try:
@@ -49,4 +47,4 @@ def _download() -> Path:
     except (
         Exception
     ) as error:  # errors of its HTTP library pass through, and that library changes between releases
-        raise CheckpointError("cannot download ResNet-18", got=str(error), hint=by_hand) from error
+        raise CheckpointError(f"cannot download ResNet-18: {error!s:.300}", hint=by_hand) from error

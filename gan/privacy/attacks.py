@@ -60,9 +60,8 @@ def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibr
     people = [len(np.unique(people_of(side))) for side in (references, others)]
     if min(people) < MIN_PEOPLE:
         raise PrivacyError(
-            "too few held-out people to calibrate an attack",
-            expected=f"at least {MIN_PEOPLE} to calibrate and {MIN_PEOPLE} others",
-            got=f"{people[0]} and {people[1]}",
+            f"too few held-out people to calibrate an attack: {people[0]} references and {people[1]} others; "
+            f"at least {MIN_PEOPLE} of each are needed"
         )
     return Calibration(references=references, non_members=choose_people(others, images=images))
 

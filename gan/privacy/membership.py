@@ -107,9 +107,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
         people = len(np.unique(side.people))
         if people < MIN_PEOPLE:
             raise PrivacyError(
-                f"too few {role} for a membership attack",
-                expected=f"at least {MIN_PEOPLE} people",
-                got=str(people),
+                f"too few {role} for a membership attack: {people} people of the {MIN_PEOPLE} needed"
             )
     ranks = _Ranks.of(members.scores, non_members.scores)
     auc, found = ranks.measure(np.ones(len(members.scores)), np.ones(len(non_members.scores)))
@@ -139,7 +137,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
 def _point(rate: float, found: float, interval: Floats, count: int) -> OperatingPoint:
     allowed = int(count * rate)
     if allowed < 1:
-        note = f"not measurable: needs {round(1 / rate):,} non-members, got {count:,}"
+        note = f"not measurable: needs {round(1 / rate):,} non-members, has {count:,}"
         return OperatingPoint(
             false_positive_rate=rate, true_positive_rate=None, low=None, high=None, note=note
         )

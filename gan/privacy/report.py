@@ -123,9 +123,8 @@ def data_of_run(folder: Path) -> dict[str, str]:
         if record.stage_type is StageType.DATASET:
             return {**dict(record.details), "digest": record.artifact.hex()}
     raise PrivacyError(
-        "nothing says what this generator was trained on",
-        expected=f"{DATASET_FILE} or a dataset record in {STAGE_FILE}",
-        got=str(folder),
+        f"{folder} does not record what its generator was trained on: it has neither {DATASET_FILE} nor a "
+        f"dataset record in {STAGE_FILE}"
     )
 
 
@@ -141,7 +140,8 @@ def report_on(
     _check_sound(folder, about, faces)
     if faces.digest != about["digest"]:
         raise PrivacyError(
-            "not the data this generator was trained on", expected=about["digest"], got=faces.digest
+            f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
+            f"not {about['digest']}"
         )
     share = float(about["heldout_share"])
     training, held_out = split_by_identity(faces, holdout_share=share)
@@ -215,7 +215,7 @@ def _discriminator(folder: Path, loaded: LoadedGenerator) -> tuple[torch.nn.Modu
         return None, ("discriminator: no training state in the run folder",)
     state = load_state(newest)
     if int(str(state["step"])) * loaded.config.batch != loaded.images_seen:
-        return None, ("discriminator: the training state is of another step than the generator",)
+        return None, ("discriminator: the training state is from another step than the generator",)
     module = make_discriminator(loaded.config.discriminator)
     module.load_state_dict(state_tensors(state, "discriminator"))
     return module, ()

@@ -57,7 +57,9 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
             if item["id"] is not None
         )
     except (KeyError, TypeError, ValueError) as error:
-        raise ReportError("no receipt", expected="what submit --json printed", got=repr(error)) from error
+        raise ReportError(
+            f"the receipt is damaged ({error!r})", hint="use the output of submit --json"
+        ) from error
 
 
 def registered_sheet(folder: Path, parts: Sequence[Placed]) -> bytes | None:

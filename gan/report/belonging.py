@@ -45,13 +45,11 @@ def check_evaluation(
     """
     trained = _trained(stages)
     if trained is not None and trained != generator:
-        _refuse(f"{folder / STAGE_FILE} is of another generator", generator, trained)
+        raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's")
     if document is None:
         return
     if document.get("generator_sha256") != generator:
-        _refuse(
-            f"{folder / REPORT_FILE} is of another generator", generator, document.get("generator_sha256")
-        )
+        raise ReportError(f"{folder / REPORT_FILE} belongs to another generator than the run's")
     verdicts = document.get("discriminator")
     if isinstance(verdicts, dict) and not all(
         isinstance(verdicts.get(name), dict) for name in MEASURED_VERDICTS
@@ -66,7 +64,7 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
     """Raise `ReportError` unless the batch was made by the generator with this hash."""
     trained = _trained(stages)
     if trained != generator:
-        _refuse(f"{folder} was made by another generator", generator, trained)
+        raise ReportError(f"{folder} was made by another generator than the run's")
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
@@ -79,17 +77,9 @@ def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> N
     roots = [Records(records.packed[a * RECORD_BYTES : b * RECORD_BYTES]).root() for a, b in pairwise(ends)]
     named = str(told.get("group"))
     if ends[-1] != len(records) or group_id(roots).hex() != named:
-        _refuse(
-            f"{receipt} is the receipt of another batch",
-            f"the group of {len(records)} images that is in the folder",
-            f"group {named} of {ends[-1]} images",
-        )
+        raise ReportError(f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)")
 
 
 def _trained(stages: Sequence[StageRecord]) -> str | None:
     found = [record for record in stages if record.stage_type is StageType.TRAINING]
     return found[-1].artifact.hex() if found else None
-
-
-def _refuse(what: str, expected: str, got: object) -> None:
-    raise ReportError(what, expected=expected, got="none" if got is None else str(got))

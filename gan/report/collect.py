@@ -185,7 +185,7 @@ def _check_folders(sources: Sources) -> None:
     )
     for name, folder, file in wanted:
         if folder is not None and not (folder / file).is_file():
-            raise ReportError(f"not a folder of {name}", expected=f"a folder with {file}", got=str(folder))
+            raise ReportError(f"{folder} is not a valid {name} folder: it has no {file}")
 
 
 def _stages(
@@ -220,9 +220,8 @@ def _receipt(
         return anchored, parts
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ReportError(
-            f"{receipt} is no receipt",
-            expected="what submit --json or produce --json printed of one batch",
-            got=repr(error),
+            f"{receipt} is not a receipt ({error!r})",
+            hint="use the output of submit --json or produce --json for one batch",
         ) from error
 
 

@@ -28,14 +28,10 @@ def unseen_faces(run: Path, open_faces: Callable[[int], FaceSet]) -> Pixels:
     faces = open_faces(side)
     known = read_document(run / DATASET_FILE) or {}
     if known.get("digest", faces.digest) != faces.digest:
-        raise ReportError(
-            "the run was trained on other data", expected=str(known["digest"]), got=faces.digest
-        )
+        raise ReportError(f"the run {run} was trained on other data than {faces.source}")
     share = float(known.get("heldout_share", DEFAULT_HOLDOUT_SHARE))
     _, held_out = split_by_identity(faces, holdout_share=share)
     if not len(held_out):
-        raise ReportError(
-            "nobody was held out", expected="a hold-out share with people in it", got=str(share)
-        )
+        raise ReportError(f"nobody was held out of the run {run}, whose hold-out share is {share}")
     _, first = np.unique(np.asarray(held_out.identities), return_index=True)
     return held_out.images[np.sort(first)]

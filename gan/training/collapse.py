@@ -44,9 +44,8 @@ class CollapseWatch:
         self._collapsed = self._collapsed + 1 if low else 0
         if self._collapsed >= COLLAPSED_CHECKPOINTS:
             raise TrainingDivergedError(
-                f"the generator collapsed by image {images_seen}",
-                expected=f"at least {COLLAPSED_SHARE:.0%} of the variety of real faces",
-                got=f"{share:.2%} at {self._collapsed} checkpoints in a row",
+                f"the generator collapsed by image {images_seen}: its faces have only {share:.2%} of the "
+                f"variety of real ones, at {self._collapsed} checkpoints in a row",
                 hint="resume from an earlier checkpoint with a lower learning rate or a higher penalty",
             )
         return share

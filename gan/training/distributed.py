@@ -40,7 +40,7 @@ class Group:
         """Return this process's slice of a global batch of size `batch`."""
         if batch % self.size:
             raise ConfigError(
-                "the batch cannot be shared evenly", expected=f"a multiple of {self.size}", got=str(batch)
+                f"a batch of {batch} cannot be shared evenly", hint=f"use a multiple of {self.size}"
             )
         part = batch // self.size
         return slice(self.rank * part, (self.rank + 1) * part)
@@ -91,9 +91,8 @@ def open_group(*, cuda: bool) -> Iterator[Group]:
         rank, size, local = (int(os.environ[name]) for name in LAUNCHED)
     except (KeyError, ValueError) as error:
         raise ConfigError(
-            "incomplete launch of several processes",
-            expected=f"{', '.join(LAUNCHED)} in the environment, as torchrun sets them",
-            got=str(error),
+            f"incomplete launch of several processes ({error})",
+            hint=f"use torchrun, which sets {', '.join(LAUNCHED)}",
         ) from error
     if size == 1:
         yield ALONE

@@ -69,7 +69,7 @@ class MatchingTrainer(Trainer):
         super().__init__(config, images, device, group=group, compiled=compiled)
         if len(images) < IMAGES_PER_AXIS:
             raise DatasetError(
-                "too few faces to match", expected=f"at least {IMAGES_PER_AXIS}", got=str(len(images))
+                f"too few faces to match moments: {len(images)} of the {IMAGES_PER_AXIS} needed"
             )
         self._teachers = self._open_teachers()
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}

@@ -53,8 +53,6 @@ def read_own_settings(run: Path) -> OwnSettings | None:
     try:
         config = from_json(read_bounded(path, DOCUMENT_BYTES_MAX).decode())
     except (ConfigError, UnicodeDecodeError) as error:
-        raise ConfigError(
-            f"{path} is damaged", expected="the configuration of a run", got=str(error)
-        ) from error
+        raise ConfigError(f"{path} is damaged: {error}") from error
     share = (read_document(run / DATASET_FILE) or {}).get("heldout_share", DEFAULT_HOLDOUT_SHARE)
     return OwnSettings(config=config, holdout_share=float(share))

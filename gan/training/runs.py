@@ -194,9 +194,7 @@ class TrainingRun:
         if expected:
             fault = find_fault(known, self._faces)
             raise ConfigError(
-                "the run was started on other data",
-                expected=expected,
-                got=got,
+                f"the run was started on other data: it had {expected}, and now has {got}",
                 hint=f"{fault}; start a new one" if fault else "",
             )
 

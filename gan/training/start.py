@@ -26,7 +26,7 @@ from ..model.checkpoints import (
     load_state,
     newest_state,
 )
-from ..model.config import TrainingConfig, hash_of_parts
+from ..model.config import TrainingConfig, differences, hash_of_parts
 from ..stages import STAGE_FILE, read_stages
 
 EMBEDDED = "embedded"
@@ -77,19 +77,20 @@ class Start:
             ConfigError: it names other weights, or its networks have another shape.
         """
         if config.start_sha256 != self.sha256:
-            raise ConfigError("start_sha256", expected=self.sha256, got=config.start_sha256 or "none")
+            raise ConfigError(
+                f"start_sha256 is {config.start_sha256 or 'empty'}, but the starting weights have "
+                f"{self.sha256}"
+            )
         if config.generator != self.generator.config.generator:
             raise ConfigError(
-                "the run cannot start from this generator",
-                expected=str(config.generator),
-                got=str(self.generator.config.generator),
+                "the run cannot start from this generator, whose shape differs "
+                f"({differences(self.generator.config.generator, config.generator)})",
                 hint="choose its preset",
             )
         if self.state is not None and config.discriminator != self.generator.config.discriminator:
             raise ConfigError(
-                "the run cannot start from this discriminator",
-                expected=str(config.discriminator),
-                got=str(self.generator.config.discriminator),
+                "the run cannot start from this discriminator, whose shape differs "
+                f"({differences(self.generator.config.discriminator, config.discriminator)})",
                 hint="start from the run's generator.safetensors: then the discriminator starts from scratch",
             )
 
@@ -117,9 +118,7 @@ def _mean(generators: Sequence[LoadedGenerator]) -> Start:
     for other in generators[1:]:
         if other.config.generator != first.config.generator:
             raise ConfigError(
-                "generators of different shapes have no mean",
-                expected=str(first.config.generator),
-                got=str(other.config.generator),
+                f"cannot average {first.path} and {other.path}: the generators have different shapes"
             )
     weights = [generator.module.state_dict() for generator in generators]
     mean = {name: torch.stack([part[name].float() for part in weights]).mean(dim=0) for name in weights[0]}

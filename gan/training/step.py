@@ -58,7 +58,7 @@ class Trainer:
     ) -> None:
         if len(images) < config.batch:
             raise DatasetError(
-                "data set smaller than a batch", expected=str(config.batch), got=str(len(images))
+                f"the data set ({len(images)} images) is smaller than a batch of {config.batch}"
             )
         self.config = config
         self.device = device
@@ -95,9 +95,8 @@ class Trainer:
             return self.generator, self.discriminator
         if self.config.loss.penalised:
             raise ConfigError(
-                "this loss cannot be compiled",
-                expected="a loss without penalties: torch.compile does not differentiate twice",
-                got=f"{self.config.preset} with R1 and R2",
+                f"the loss of {self.config.preset} cannot be compiled, because its R1 and R2 penalties "
+                "differentiate twice",
                 hint="leave --compile out",
             )
         return torch.compile(self.generator), torch.compile(self.discriminator)
@@ -111,7 +110,7 @@ class Trainer:
         if start is None:
             if self.config.start_sha256:
                 raise ConfigError(
-                    "start_sha256 without weights", expected="--from, which sets it", got="none"
+                    "start_sha256 is set without weights to start from", hint="use --from, which sets it"
                 )
             return
         start.check(self.config)
@@ -261,12 +260,10 @@ class Trainer:
         self.group.average(list(self._sums.values()))
         counts = {name: self._penalties if name == "penalty" else self._counted for name in MOMENTS}
         values = {n: float(self._sums[n]) / max(1, counts[n]) for n in MOMENTS}
-        broken = [name for name, value in values.items() if not abs(value) <= MOMENT_MAX]
+        broken = [f"{name}={value}" for name, value in values.items() if not abs(value) <= MOMENT_MAX]
         if broken:
             raise TrainingDivergedError(
-                f"training diverged at image {self.images_seen}",
-                expected=f"finite losses up to {MOMENT_MAX:g}",
-                got=", ".join(f"{name}={values[name]}" for name in broken),
+                f"training diverged at image {self.images_seen}: {', '.join(broken)}",
                 hint="resume from the last checkpoint with a lower learning rate",
             )
         for total in self._sums.values():
@@ -291,9 +288,7 @@ class Trainer:
         before = from_json(str(state.get("config")))
         if before != self.config:
             raise CheckpointError(
-                "the training state belongs to another configuration",
-                expected="the options that it was started with",
-                got=differences(before, self.config),
+                f"the training state belongs to another configuration ({differences(before, self.config)})",
                 hint="start a new run folder, or drop the options that changed",
             )
         self.generator.load_state_dict(state_tensors(state, "generator"))

@@ -66,9 +66,8 @@ def sample_rate(*, batch: int, records: int) -> float:
     """
     if batch > MAX_SAMPLE_RATE * records:
         raise PrivacyError(
-            "too few records to train on privately",
-            expected=f"at least {math.ceil(batch / MAX_SAMPLE_RATE)} for a batch of {batch}",
-            got=str(records),
+            f"too few records to train on privately: {records} of the {math.ceil(batch / MAX_SAMPLE_RATE)} "
+            f"that a batch of {batch} needs",
             hint="use more data or a smaller batch",
         )
     return batch / records
@@ -77,9 +76,7 @@ def sample_rate(*, batch: int, records: int) -> float:
 def check_delta(delta: float, *, records: int) -> None:
     """Raise `PrivacyError` if δ ≥ 1 / `records`, because publishing a whole record would then count as private."""
     if delta * records >= 1:
-        raise PrivacyError(
-            "privacy.delta", expected=f"below 1/{records}, the number of records", got=f"{delta:g}"
-        )
+        raise PrivacyError(f"privacy.delta must be below 1/{records} for {records} records, not {delta:g}")
 
 
 @cache
@@ -99,7 +96,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
         rdp = float(loose.get_epsilon(mechanism.delta))
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
         raise PrivacyError(
-            "the accountants disagree", expected=f"PRV at most RDP's {rdp:.4f}", got=f"{prv:.4f}"
+            f"the privacy accountants disagree: PRV gives ε = {prv:.4f}, above RDP's {rdp:.4f}"
         )
     return Spending(prv=prv, rdp=rdp)
 
@@ -120,7 +117,9 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
                 accountant="rdp",
             )
         except ValueError as error:
-            raise PrivacyError("no noise level meets the privacy budget", got=str(error)) from error
+            raise PrivacyError(
+                f"no noise level meets the privacy budget ({error})", hint="raise --dp-epsilon"
+            ) from error
     high, low = float(enough), float(enough) * RDP_LOOSENESS
     for _ in range(NOISE_HALVINGS):
         middle = (low + high) / 2

@@ -106,9 +106,8 @@ def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_Use]:
     flat = all(got.dim() == 2 for layer, got, _ in seen if isinstance(layer, nn.Linear))
     if not flat or of_layers != [id(weight) for weight in network.parameters()]:
         raise ConfigError(
-            "this network cannot be trained privately",
-            expected="convolutions and linear layers that run once, in the order of their parameters",
-            got=type(network).__name__,
+            f"{type(network).__name__} cannot be trained privately: it may only have convolutions and linear "
+            "layers that run once, in the order of their parameters"
         )
     gradients = torch.autograd.grad(total, [gave for _, _, gave in seen])
     return [

@@ -21,15 +21,12 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
         return replace(config, bf16=False)
     if config.discriminator.family is not Family.DCGAN:
         raise ConfigError(
-            "this discriminator cannot be trained privately",
-            expected="the dcgan family (ppsa-paper, ppsa-plus)",
-            got=str(config.discriminator.family),
+            f"a {config.discriminator.family} discriminator cannot be trained privately",
+            hint="use the dcgan family (ppsa-paper, ppsa-plus)",
         )
     if config.start_sha256:
         raise ConfigError(
-            "private training cannot start from trained weights",
-            expected="random ones, which no face has touched",
-            got=f"start_sha256={config.start_sha256}",
+            "private training cannot start from trained weights, which may reveal faces",
             hint="to start from a public generator, use --preset ppsa-adapt",
         )
     loss = config.loss
@@ -60,7 +57,7 @@ def check_recipe(config: TrainingConfig) -> None:
     """Refuse a configuration that `private_recipe` would change."""
     if private_recipe(config) != config:
         raise ConfigError(
-            "not a configuration for private training",
-            expected="one that private_recipe leaves as it is",
-            got="; ".join(changes(config)) or config.preset,
+            "this is not a configuration for private training "
+            f"({'; '.join(changes(config)) or config.preset})",
+            hint="apply private_recipe first",
         )

@@ -70,9 +70,8 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
     unnamed = faces.identities.count("")
     if unnamed:
         raise PrivacyError(
-            "a guarantee per person needs the person of every image",
-            expected="an identity for each image in labels.csv",
-            got=f"{unnamed} images without",
+            f"a guarantee per person needs the person of every image, but {unnamed} images have none",
+            hint="add their identities to labels.csv",
         )
     people: dict[str, list[int]] = {}
     for number, who in enumerate(faces.identities):
@@ -96,11 +95,7 @@ def open_secret(folder: Path, *, group: Group, compiled: bool) -> Secret | None:
         ConfigError: several processes, or compiled kernels.
     """
     if group.size > 1 or compiled:
-        raise ConfigError(
-            "private training",
-            expected="one process, without --compile",
-            got=f"{group.size} processes" + (", compiled" if compiled else ""),
-        )
+        raise ConfigError("private training runs only in one process, without --compile")
     place = SecretFolder.of(folder)
     return place.create() if newest_state(folder) is None else place.read()
 
@@ -131,9 +126,8 @@ class PrivateTrainer(Trainer):
         self._allowed = steps_within(self.mechanism, epsilon=config.privacy.epsilon, at_most=config.steps)
         if self._allowed == 0:
             raise PrivacyError(
-                "the budget does not pay for one step",
-                expected=f"at least {spending(self.mechanism, 1).prv:.3f}",
-                got=f"{config.privacy.epsilon:g}",
+                f"a privacy budget of ε = {config.privacy.epsilon:g} is too small for one step, which costs "
+                f"{spending(self.mechanism, 1).prv:.3f}",
                 hint="raise the noise or the budget",
             )
 
@@ -150,9 +144,8 @@ class PrivateTrainer(Trainer):
         """
         if self.step >= self._allowed:
             raise PrivacyError(
-                "the privacy budget is spent",
-                expected=f"at most {self._allowed} steps at ε = {self.config.privacy.epsilon:g}",
-                got=f"step {self.step + 1}",
+                f"the privacy budget is spent: ε = {self.config.privacy.epsilon:g} allows {self._allowed} "
+                "steps"
             )
         super().run_step()
 
@@ -289,11 +282,12 @@ class PrivateTrainer(Trainer):
         expected = [[self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]]
         if state.get("dp_history") != expected:
             raise CheckpointError(
-                "the accountant's history", expected=str(expected), got=str(state.get("dp_history"))
+                f"the accountant's history in the checkpoint is {state.get('dp_history')}, but this run's is "
+                f"{expected}"
             )
         self._drawn = str(state.get(DRAWS, BY_POSITION if self.step else PER_RECORD))
         known = state.get("dp_secret")
         if self._secret is not None and known and known != self._secret.fingerprint:
             raise CheckpointError(
-                "the secret of another run", expected=str(known), got=self._secret.fingerprint
+                "secret/noise.key is the secret of another run", hint="restore this run's key"
             )
