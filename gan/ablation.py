@@ -120,18 +120,20 @@ def run_trainings(
     unseen = network.features(held_out.images).pooled
     rows = []
     for variant, overrides in VARIANTS.items():
-        found = []
+        results = []
         for seed in range(options.seeds):
             on_step(f"{variant}, seed {seed}")
             config = override(replace(preset, seed=seed, total_images=options.images), overrides)
             folder = out / f"{variant.replace(' ', '-')}-{seed}"
-            found.append(_train_once(config, faces, network, unseen, folder, options=options, device=device))
+            results.append(
+                _train_once(config, faces, network, unseen, folder, options=options, device=device)
+            )
         rows.append(
             TrainingRow(
                 variant=variant,
                 overrides=overrides,
-                distances=tuple(row["distance"] for row in found),
-                images_per_second=float(np.mean([row["images_per_second"] for row in found])),
+                distances=tuple(row["distance"] for row in results),
+                images_per_second=float(np.mean([row["images_per_second"] for row in results])),
             )
         )
     return rows

@@ -52,16 +52,16 @@ def open_device(name: str, *, bf16: bool, number: int = 0) -> Device:
     where = torch.device(kind, number) if kind == "cuda" else torch.device(kind)
     if kind == "cpu":
         keep_freed_memory()
-    return Device(torch_device=where, bf16=bf16 and _multiplies_bf16(kind))
+    return Device(torch_device=where, bf16=bf16 and _supports_bf16(kind))
 
 
-def _multiplies_bf16(kind: str) -> bool:
+def _supports_bf16(kind: str) -> bool:
     if kind == "cuda":
         return bool(torch.cuda.is_bf16_supported())
-    return bool(torch.ops.mkldnn._is_mkldnn_bf16_supported()) and not _imitates_bf16()  # noqa: SLF001 - no public form
+    return bool(torch.ops.mkldnn._is_mkldnn_bf16_supported()) and not _emulates_bf16()  # noqa: SLF001 - no public form
 
 
-def _imitates_bf16() -> bool:
+def _emulates_bf16() -> bool:
     """Return whether the CPU has AVX-512 without native bfloat16. oneDNN then emulates it, 2.5 times slower."""
     return _has("avx512") and not (_has("avx512_bf16") or _has("amx_tile"))
 

@@ -118,8 +118,8 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
 
 def find_label(stages: Iterable[StageRecord], kind: StageType) -> str | None:
     """Return the label of the last record of a type, if there is one."""
-    found = [record.label for record in stages if record.stage_type is kind]
-    return found[-1] if found else None
+    labels = [record.label for record in stages if record.stage_type is kind]
+    return labels[-1] if labels else None
 
 
 def write_stages(folder: Path, stages: Sequence[StageRecord]) -> Path:

@@ -137,17 +137,17 @@ class ReferenceFilter:
         return Verdict(accepted=self._nearest(images) < self.calibration.threshold)
 
     def facts(self) -> dict[str, object]:
-        found = self.calibration
+        calibration = self.calibration
         return {
             "features": FEATURES,
             "references": self._count,
             "reference_identities": self._identities,
-            "threshold": found.threshold,
-            "false_match_rate": found.false_match_rate,
-            "impostor_pairs": found.impostor_pairs,
-            "true_match_rate": found.true_match_rate,
-            "genuine_pairs": found.genuine_pairs,
-            "unrelated_real_faces_rejected": found.unrelated_rejected,
+            "threshold": calibration.threshold,
+            "false_match_rate": calibration.false_match_rate,
+            "impostor_pairs": calibration.impostor_pairs,
+            "true_match_rate": calibration.true_match_rate,
+            "genuine_pairs": calibration.genuine_pairs,
+            "unrelated_real_faces_rejected": calibration.unrelated_rejected,
         }
 
     def _enrol(self, training: FaceSet) -> tuple[Embeds, Floats]:

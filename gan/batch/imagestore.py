@@ -46,8 +46,8 @@ class ImageStore:
         self.url = url
         self._files: Any = filesystem
         self._root = str(root).rstrip("/")
-        spoken = filesystem.protocol
-        names = {spoken} if isinstance(spoken, str) else set(spoken)
+        protocol = filesystem.protocol
+        names = {protocol} if isinstance(protocol, str) else set(protocol)
         self._is_local = "file" in names
         self._has_buckets = not BUCKETS.isdisjoint(names)
 
@@ -96,7 +96,7 @@ class ImageStore:
             if self._has_buckets:
                 self._files.pipe_file(final, data)
             elif self._is_local:
-                _write_here(final, data)
+                _write_local(final, data)
             else:
                 self._put_file(final, data)
         except Exception as error:  # see `check`
@@ -116,7 +116,7 @@ class ImageStore:
     def _put_file(self, final: str, data: bytes) -> None:
         """Write to a temporary name and rename, so that a crash leaves no partial object."""
         self._files.makedirs(final.rsplit("/", 1)[0], exist_ok=True)
-        temporary = _beside(final)
+        temporary = _temporary_name(final)
         try:
             self._files.pipe_file(temporary, data)
             self._files.mv(temporary, final)
@@ -144,7 +144,7 @@ class ImageStore:
         return data
 
 
-def _write_here(final: str, data: bytes) -> None:
+def _write_local(final: str, data: bytes) -> None:
     """Write an object atomically to the local disk. This takes half the time of going through fsspec."""
     try:
         write_file(final, data, durability=Durability.NONE)
@@ -153,5 +153,5 @@ def _write_here(final: str, data: bytes) -> None:
         write_file(final, data, durability=Durability.NONE)
 
 
-def _beside(final: str) -> str:
+def _temporary_name(final: str) -> str:
     return f"{final}.{os.getpid()}-{secrets.token_hex(4)}.tmp"

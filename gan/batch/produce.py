@@ -90,7 +90,7 @@ def produce(
     selection, clustering = selection.without(withheld), clustering.without(withheld)
     without_watermark = len(selection.indices)
     if watermarks is not None:
-        selection, without_watermark = _watermarked(selection, options.seed, watermarks, on_progress)
+        selection, without_watermark = _embed_watermarks(selection, options.seed, watermarks, on_progress)
     if encoded is None:
         encoded = _encode(chosen, selection, on_progress)
     stages = describe_batch(
@@ -151,7 +151,7 @@ def _cluster(
     return clustering, encoded
 
 
-def _watermarked(
+def _embed_watermarks(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
     """Embed each image's watermark. Return the new selection and the number of images for which that failed."""
@@ -206,13 +206,13 @@ def _encode(engine: Engine, selection: Selection, on_progress: Progress) -> Enco
 
 def _in_thread(work: Callable[[], Found]) -> Future[Found]:
     """Run `work` in a daemon thread. Unlike with an executor, Ctrl-C does not wait for it to finish."""
-    found: Future[Found] = Future()
+    future: Future[Found] = Future()
 
     def run() -> None:
         try:
-            found.set_result(work())
+            future.set_result(work())
         except BaseException as error:  # noqa: BLE001 - Future.result() re-raises it
-            found.set_exception(error)
+            future.set_exception(error)
 
     Thread(target=run, name="beside", daemon=True).start()
-    return found
+    return future

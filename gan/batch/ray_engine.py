@@ -70,10 +70,10 @@ class RayEngine:
         wanted = next(following, None)
         row: dict[str, Any]
         for row in rendered.iter_rows():
-            found = Candidates(
+            finished = Candidates(
                 block=int(row["block"]), images=np.array(row["images"]), accepted=np.array(row["accepted"])
             )
-            waiting[found.block] = found
+            waiting[finished.block] = finished
             while wanted is not None and wanted in waiting:
                 yield waiting.pop(wanted)
                 wanted = next(following, None)
@@ -93,13 +93,13 @@ class RayEngine:
         ]
         remote = ray.remote(num_cpus=1, max_retries=-1)(_encode_part)
         pending = {remote.remote(self._work, part): part["start"] for part in parts}
-        found: dict[int, EncodedImages] = {}
+        encoded: dict[int, EncodedImages] = {}
         while pending:
             (ready, *_), _ = ray.wait(list(pending))
             start = pending.pop(ready)
-            found[start] = ray.get(ready)
-            on_done(len(found[start].files))
-        return join_encoded([found[start] for start in starts])
+            encoded[start] = ray.get(ready)
+            on_done(len(encoded[start].files))
+        return join_encoded([encoded[start] for start in starts])
 
 
 class _RenderingWorker:

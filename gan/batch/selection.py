@@ -71,11 +71,11 @@ def select_images(
         block = blocks.stop
         fresh = [] if images is None else [images]
         numbers = [indices]
-        for found in engine.candidates(blocks):
-            candidates += len(found.images)
-            rejected += int((~found.accepted).sum())
-            fresh.append(found.images[found.accepted])
-            numbers.append(found.block * micro_batch + np.flatnonzero(found.accepted))
+        for rendered in engine.candidates(blocks):
+            candidates += len(rendered.images)
+            rejected += int((~rendered.accepted).sum())
+            fresh.append(rendered.images[rendered.accepted])
+            numbers.append(rendered.block * micro_batch + np.flatnonzero(rendered.accepted))
             on_progress("generate", min(sum(map(len, fresh)), count), count)
         images, indices = np.concatenate(fresh), np.concatenate(numbers)
         single = unique_images(images, rms_levels=duplicate_rms)

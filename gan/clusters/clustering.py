@@ -98,8 +98,8 @@ class Clustering:
         order = np.lexsort((distances, self.labels))
         order = order[self.labels[order] != WITHHELD]
         _, first = np.unique(self.labels[order], return_index=True)
-        found: NDArray[np.int64] = order[first].astype(np.int64)
-        return found
+        medoids: NDArray[np.int64] = order[first].astype(np.int64)
+        return medoids
 
     def without(self, gone: NDArray[np.bool_]) -> Clustering:
         """Return this clustering without the images where `gone` (N,) is true."""

@@ -27,7 +27,7 @@ Floats = NDArray[np.float32]
 
 def project(images: Pixels, mean: Floats, basis: Floats) -> Floats:
     """Project images onto the principal components, reading them in chunks. The result has shape (N, C)."""
-    points = _room_for(len(images), len(basis))
+    points = _allocate_points(len(images), len(basis))
     for start in range(0, len(images), CHUNK_IMAGES):
         centred = _flat(images[start : start + CHUNK_IMAGES])
         centred -= mean
@@ -41,7 +41,7 @@ def _flat(images: Pixels) -> Floats:
     return flat
 
 
-def _room_for(count: int, components: int) -> Floats:
+def _allocate_points(count: int, components: int) -> Floats:
     if count * components * 4 <= POINTS_IN_MEMORY_BYTES:
         return np.empty((count, components), dtype=np.float32)
     with tempfile.TemporaryFile() as file:  # the mapping keeps the nameless file alive
@@ -57,7 +57,7 @@ def principal_components(images: Pixels, components: int) -> tuple[Floats, Float
     kept = min(components, *centred.shape)
     wide = centred.shape[0] <= centred.shape[1]
     products = centred @ centred.T if wide else centred.T @ centred
-    variances, directions = _leading(products.astype(np.float64), kept)
+    variances, directions = _leading_eigenvectors(products.astype(np.float64), kept)
     if wide:
         directions = (centred.T @ directions.astype(np.float32)).astype(np.float64)
         directions /= np.maximum(np.linalg.norm(directions, axis=0), 1e-12)
@@ -71,7 +71,9 @@ def principal_components(images: Pixels, components: int) -> tuple[Floats, Float
     return mean, oriented.astype(np.float32), explained
 
 
-def _leading(products: NDArray[np.float64], count: int) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+def _leading_eigenvectors(
+    products: NDArray[np.float64], count: int
+) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
     """Return a symmetric matrix's `count` largest eigenvalues (C,), descending, and their eigenvectors (D, C).
 
     If they are few, computing only these takes a fifth of the time of a full decomposition.

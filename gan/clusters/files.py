@@ -38,7 +38,7 @@ def write_clustering(clustering: Clustering, names: Sequence[str], images: Pixel
     rows = "".join(f"{name},{label or WITHHELD_NAME}\n" for name, label in zip(names, labels, strict=True))
     write_atomically(folder / CLUSTERS_FILE, lambda path: path.write_bytes(model))
     write_atomically(folder / LABELS_FILE, lambda path: path.write_text("file,cluster\n" + rows))
-    shown = _shown(clustering)
+    shown = _plotted_slice(clustering)
     planar = np.asarray(clustering.points[shown, :2])
     if planar.shape[1] < 2:
         planar = np.pad(planar, ((0, 0), (0, 1)))
@@ -61,7 +61,7 @@ def write_umap(clustering: Clustering, folder: Path, *, seed: bytes) -> None:
     Raises:
         MissingPackageError: umap-learn is not installed.
     """
-    shown = _shown(clustering)
+    shown = _plotted_slice(clustering)
     planar = _umap(np.asarray(clustering.points[shown]), derive_seed(seed, "facechain/umap") % 2**31)
     cluster_scatter(planar, clustering.labels[shown], folder / UMAP_FILE, axes_names=("UMAP 1", "UMAP 2"))
 
@@ -81,5 +81,5 @@ def _umap(points: Floats, random_state: int) -> Floats:
         return np.asarray(embedding.fit_transform(points), dtype=np.float32)
 
 
-def _shown(clustering: Clustering) -> slice:
+def _plotted_slice(clustering: Clustering) -> slice:
     return slice(None, None, max(1, -(-len(clustering.labels) // SCATTER_POINTS_MAX)))

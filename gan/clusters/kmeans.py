@@ -105,8 +105,8 @@ def choose_clusters(points: Floats, *, random_state: int) -> int:
     sample = np.asarray(points[np.sort(draw.choice(len(points), count, replace=False))])
     fitting = [k for k in CHOICES if k * LEAST_POINTS_PER_CLUSTER <= count] or [1]
     total = float(((sample - sample.mean(axis=0)) ** 2).sum())
-    said = [1 - _inertia(sample, k, random_state) / total if total > 0 else 1.0 for k in fitting]
-    return next(k for k, share in zip(fitting, said, strict=True) if share >= KEPT_GAIN * said[-1])
+    explained = [1 - _inertia(sample, k, random_state) / total if total > 0 else 1.0 for k in fitting]
+    return next(k for k, share in zip(fitting, explained, strict=True) if share >= KEPT_GAIN * explained[-1])
 
 
 def _inertia(sample: Floats, clusters: int, random_state: int) -> float:

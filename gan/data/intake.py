@@ -101,49 +101,49 @@ class Intake:
         if ending not in SUFFIXES:
             return False
         try:
-            self._take_picture(file, ending, side)
+            self._take_image(file, ending, side)
         except DatasetError as error:
             if len(self._frames) >= MAX_IMAGES:
                 raise
             self._problems.append((file.path, error.diagnostics()))
         return True
 
-    def _take_picture(self, file: File, ending: str, side: Side) -> None:
+    def _take_image(self, file: File, ending: str, side: Side) -> None:
         data = file.read()
         content = hashlib.sha256(data).digest()
         line = f"{len(file.name)}:{file.name}".encode(errors="surrogateescape") + content
         if ending in FORMER_SUFFIXES:
             self._former.update(line)
-        places = self._seen_at(content, side)
+        places = self._paths_with(content, side)
         own = f"/{file.inside}"
         is_copy = any(self._once_anywhere or own.endswith(other) or other.endswith(own) for other in places)
         self._places[content].append((own, side))
         if is_copy:
-            self._leave_copy(file, content)
+            self._skip_duplicate(file, content)
             return
         frame = self._finish(decode_image(file.path, data, self._resolution))
         self._check_fits(file.path, frame)
         if self._once_anywhere:
             self._numbers[content] = self._originals.place(file.path, frame)
             if self._numbers[content] < len(self._frames):
-                self._leave_copy(file, content)
+                self._skip_duplicate(file, content)
                 return
         self._add(file.name, file.path, frame)
         self._digest.update(line)
         self.file_hashes.append(content)
 
-    def _leave_copy(self, file: File, content: bytes) -> None:
+    def _skip_duplicate(self, file: File, content: bytes) -> None:
         self._census.leave(COPY)
         if content in self._numbers:
             self.copies.append((file.path, self._numbers[content]))
 
-    def _seen_at(self, content: bytes, side: Side) -> Iterator[str]:
+    def _paths_with(self, content: bytes, side: Side) -> Iterator[str]:
         return (place for place, other in self._places[content] if None in {side, other} or side == other)
 
     def take_row(self, table: File, number: int, frame: Pixels, side: Side = None) -> bool:
         """Add an image that is stored as numbers in a table row. Return False if another table has the same image."""
         content = hashlib.sha256(frame.tobytes()).digest()
-        if any(place != table.name for place in self._seen_at(content, side)):
+        if any(place != table.name for place in self._paths_with(content, side)):
             self._census.leave(COPY)
             return False
         self._places[content].append((table.name, side))

@@ -76,19 +76,19 @@ class People:
         return True
 
     def _read(self, file: File, rows: Iterable[Row]) -> dict[str, str]:
-        said: dict[str, str] = {}
+        identities: dict[str, str] = {}
         disputed = []
         for row in rows:
-            picture, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
-            if picture in said and _person(said[picture]) != _person(who):
+            image, who = row.value(FILE_COLUMNS), row.value(PERSON_COLUMNS)
+            if image in identities and _normalise_name(identities[image]) != _normalise_name(who):
                 disputed.append(row.line)
-            said[picture] = who
+            identities[image] = who
         if disputed:
             self._census.remarks.append(
                 f"{file.path} assigns a different person to an already listed image in {len(disputed):,} of "
                 f"its rows, first in line {disputed[0]}: the last row counts"
             )
-        return {picture: who for picture, who in said.items() if who}
+        return {image: who for image, who in identities.items() if who}
 
     def name(self, paths: Sequence[str], copies: Sequence[tuple[str, int]] = ()) -> tuple[str, ...]:
         """Return the person in each image, or "" if unknown, and add warnings to the ingest statistics.
@@ -98,9 +98,9 @@ class People:
         """
         has_tables = bool(self._tables or self._celeba)
         every = [*paths, *(path for path, _ in copies)]
-        found = self._by_tables(every) if has_tables else _by_names_of_files(every)
-        named = found[: len(paths)]
-        for (_, number), who in zip(copies, found[len(paths) :], strict=True):
+        identities = self._by_tables(every) if has_tables else _by_names_of_files(every)
+        named = identities[: len(paths)]
+        for (_, number), who in zip(copies, identities[len(paths) :], strict=True):
             named[number] = named[number] or who
         if not has_tables:
             if len(set(named) - {""}) < 2 or 2 * named.count("") >= len(named):
@@ -123,22 +123,22 @@ class People:
         return tuple(named)
 
     def _by_tables(self, paths: Sequence[str]) -> list[str]:
-        told = dict(self._celeba)
+        by_path = dict(self._celeba)
         for table in self._tables:
-            told.update(table.paths())
-        found = [told.get(path) or told.get(path.rpartition("/")[2]) or None for path in paths]
+            by_path.update(table.paths())
+        identities = [by_path.get(path) or by_path.get(path.rpartition("/")[2]) or None for path in paths]
         for table in (Rows(folder="", values=self._celeba), *self._tables):
-            if None in found:
-                fill_gaps(table, paths, found)
+            if None in identities:
+                fill_gaps(table, paths, identities)
         spellings: dict[str, str] = {}
-        return [spellings.setdefault(_person(who), who) if who else "" for who in found]
+        return [spellings.setdefault(_normalise_name(who), who) if who else "" for who in identities]
 
 
 def _is_header(columns: Columns) -> bool:
     return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(PERSON_COLUMNS))
 
 
-def _person(name: str) -> str:
+def _normalise_name(name: str) -> str:
     """Normalise a person's name, so that two spellings cannot end up on different sides of a split."""
     plain = " ".join(unicodedata.normalize("NFKC", name).casefold().split())
     return re.sub(r"^(\d+)\.0+$", r"\1", plain)  # pandas writes 7.0 where a column has gaps

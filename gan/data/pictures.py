@@ -73,8 +73,8 @@ def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
     try:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # about metadata, mostly
-            with open_picture(data) as picture:
-                colour = _decode(name, picture, resolution)
+            with open_picture(data) as image:
+                colour = _decode(name, image, resolution)
     except PictureUnreadable as error:
         reason = "it is not an image" if error.code == "image-format" else error
         raise DatasetError(
@@ -95,38 +95,38 @@ def fit(picture: Image.Image, resolution: int | None) -> Pixels:
     return np.asarray(picture, dtype=np.uint8)
 
 
-def _decode(name: str, picture: ImageFile, resolution: int | None) -> Image.Image:
+def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
     """Return the image upright and in RGB, shrunk if it is very large."""
-    if picture.mode in LONG_SAMPLES:
+    if image.mode in LONG_SAMPLES:
         raise DatasetError(
             f"{name} has samples of 32 bits, whose black and white levels are not defined",
             hint="save it with 8 or 16 bits",
         )
-    factor = _shrink_factor(picture.size)
+    factor = _shrink_factor(image.size)
     if factor > 1 and resolution is None:
         raise DatasetError(
-            f"{name} is too large: {picture.width}x{picture.height} is more than {MAX_SOURCE_PIXELS} pixels"
+            f"{name} is too large: {image.width}x{image.height} is more than {MAX_SOURCE_PIXELS} pixels"
         )
     drafted = 1
-    if factor > 1 and picture.format in {"JPEG", "MPO"}:
+    if factor > 1 and image.format in {"JPEG", "MPO"}:
         drafted = min(factor, SHRINKING[-1])
-    _check_memory(name, picture, drafted)
+    _check_memory(name, image, drafted)
     if drafted > 1:
-        picture.draft("RGB", (picture.width // drafted, picture.height // drafted))
-    factor = _shrink_factor(picture.size)
-    turn = find_turn(picture)
-    colour = _shrunk(picture, factor) if factor > 1 else to_rgb(picture)
+        image.draft("RGB", (image.width // drafted, image.height // drafted))
+    factor = _shrink_factor(image.size)
+    turn = find_turn(image)
+    colour = _shrunk(image, factor) if factor > 1 else to_rgb(image)
     return colour if turn is None else colour.transpose(turn)
 
 
-def _shrunk(picture: Image.Image, factor: int) -> Image.Image:
+def _shrunk(image: Image.Image, factor: int) -> Image.Image:
     """Shrink an image to RGB in strips. Pillow cannot shrink palette or 16-bit images, and would copy one with alpha."""
-    width, height = picture.size
+    width, height = image.size
     small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
     for row in range(0, small.height, STRIP_ROWS):
-        strip = picture.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
+        strip = image.crop((0, row * factor, width, min(height, (row + STRIP_ROWS) * factor)))
         small.paste(to_rgb(strip).reduce(factor), (0, row))
-    return ImageChops.invert(small) if is_negative(picture) else small  # a strip has no tags
+    return ImageChops.invert(small) if is_negative(image) else small  # a strip has no tags
 
 
 def _shrink_factor(size: tuple[int, int]) -> int:
@@ -137,34 +137,34 @@ def _shrink_factor(size: tuple[int, int]) -> int:
     return factor
 
 
-def _check_memory(name: str, picture: ImageFile, drafted: int) -> None:
+def _check_memory(name: str, image: ImageFile, drafted: int) -> None:
     """Estimate the memory that decoding needs from the header, and raise `DatasetError` if it is too much."""
-    pixels = picture.width * picture.height
-    needed = pixels * DECODER_PIXEL_BYTES.get(picture.format or "", PIXEL_BYTES) // drafted**2
-    if "progressive" in picture.info:
-        needed += pixels * COEFFICIENT_BYTES.get(get_sampling(picture), MOST_COEFFICIENT_BYTES)
-    if isinstance(picture, TiffImageFile):
-        needed += _tiff_bytes(picture)
-    shrunk = pixels // _shrink_factor(picture.size) ** 2
+    pixels = image.width * image.height
+    needed = pixels * DECODER_PIXEL_BYTES.get(image.format or "", PIXEL_BYTES) // drafted**2
+    if "progressive" in image.info:
+        needed += pixels * COEFFICIENT_BYTES.get(get_sampling(image), MOST_COEFFICIENT_BYTES)
+    if isinstance(image, TiffImageFile):
+        needed += _tiff_bytes(image)
+    shrunk = pixels // _shrink_factor(image.size) ** 2
     needed = max(needed, PIXEL_BYTES * (pixels // drafted**2 + SHRUNK_COPIES * shrunk))
     if needed > MAX_DECODER_BYTES:
         raise DatasetError(
-            f"{name} is too large: decoding its {picture.width}x{picture.height} pixels takes {needed >> 20} "
+            f"{name} is too large: decoding its {image.width}x{image.height} pixels takes {needed >> 20} "
             f"MiB, and the limit is {MAX_DECODER_BYTES >> 20} MiB",
             hint="save it smaller, or as a JPEG that is not progressive",
         )
 
 
-def _tiff_bytes(picture: TiffImageFile) -> int:
+def _tiff_bytes(image: TiffImageFile) -> int:
     """Return the extra bytes that decoding a TIFF needs: Pillow rotates a full copy and unpacks whole strips or tiles."""
-    pixels = picture.width * picture.height
-    turned = pixels * PIXEL_BYTES if picture.getexif().get(ORIENTATION) in TURNS else 0
-    if picture.info["compression"] == "raw":
+    pixels = image.width * image.height
+    turned = pixels * PIXEL_BYTES if image.getexif().get(ORIENTATION) in TURNS else 0
+    if image.info["compression"] == "raw":
         return turned
-    tags = picture.tag_v2
+    tags = image.tag_v2
     width, rows = tags.get(TILEWIDTH, tags[IMAGEWIDTH]), tags.get(TILELENGTH, tags.get(ROWSPERSTRIP))
     piece = min(width * rows, pixels) if isinstance(width, int) and isinstance(rows, int) else pixels
-    samples = 1 if len(picture.getbands()) == 1 else PIXEL_BYTES
+    samples = 1 if len(image.getbands()) == 1 else PIXEL_BYTES
     return turned + piece * samples * int(tags.get(BITSPERSAMPLE, (1,))[0]) // 8
 
 

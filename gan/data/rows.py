@@ -51,29 +51,29 @@ def fill_gaps(table: Rows[Value], paths: Sequence[str], found: list[Value | None
     for path, value in table.paths():
         if path not in present:
             row = same_name(path.removeprefix(table.folder))
-            for spelling in {row, _without_ending(row)}:
-                rows[_last(spelling)].append((spelling, value))
+            for spelling in {row, _without_suffix(row)}:
+                rows[_file_name(spelling)].append((spelling, value))
     for number, path in enumerate(paths):
         spelling = same_name(path)
         if found[number] is None and spelling.startswith(folder):
             inside = spelling.removeprefix(folder)
-            own = _only_one(rows, inside)
-            found[number] = _only_one(rows, _without_ending(inside)) if own is None else own
+            own = _unique_match(rows, inside)
+            found[number] = _unique_match(rows, _without_suffix(inside)) if own is None else own
 
 
-def _only_one(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
+def _unique_match(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
     """Return the value of the rows whose path is a suffix of `path`, or the reverse. Return None if they disagree."""
-    said = {
+    values = {
         value
-        for row, value in rows.get(_last(path), ())
+        for row, value in rows.get(_file_name(path), ())
         if f"/{path}".endswith(f"/{row}") or f"/{row}".endswith(f"/{path}")
     }
-    return said.pop() if len(said) == 1 else None
+    return values.pop() if len(values) == 1 else None
 
 
-def _last(path: str) -> str:
+def _file_name(path: str) -> str:
     return path.rpartition("/")[2]
 
 
-def _without_ending(path: str) -> str:
+def _without_suffix(path: str) -> str:
     return re.sub(r"\.[^./]*$", "", path)

@@ -30,7 +30,7 @@ SHOWN_BYTES: Final = 40
 """Number of bytes that an error message shows on each side of an undecodable byte."""
 
 DELIMITERS: Final = (",", ";", "\t", "|")
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -39,7 +39,7 @@ _MARKS: Final = (
 )
 """Byte-order marks and their encodings. UTF-32 precedes UTF-16, because its mark starts with the same bytes."""
 
-_WHITE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
+_ODD_WHITESPACE: Final = re.compile(r"[\0\t\r\n\u00a0\ufeff]+")
 """Matches control characters and special spaces that spreadsheets leave in cells. They are read as one space."""
 
 Columns = frozenset[str]
@@ -64,7 +64,7 @@ class Row:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Form:
+class _Dialect:
     encoding: str
     delimiter: str
     titles: int
@@ -80,7 +80,7 @@ def read_table(file: File, is_header: IsHeader) -> Iterator[Row] | None:
         raise DatasetError(f"{file.path} is too large; the limit is {MAX_TABLE_BYTES} bytes")
     with file.open() as opened:
         sample = opened.read(SAMPLE_BYTES)
-    form = _find_form(sample, is_header)
+    form = _detect_dialect(sample, is_header)
     return None if form is None else _rows(file, form)
 
 
@@ -108,7 +108,7 @@ def first_line(file: File) -> str:
 
 def _encoding(sample: bytes) -> str:
     """Detect an encoding from a byte-order mark or from the zero bytes of UTF-16. The default is UTF-8."""
-    for mark, encoding in _MARKS:
+    for mark, encoding in _BYTE_ORDER_MARKS:
         if sample.startswith(mark):
             return encoding
     start = sample[:64]
@@ -117,7 +117,7 @@ def _encoding(sample: bytes) -> str:
     return "utf-16-be" if start[::2].count(0) > len(start) // 4 else "utf-8"
 
 
-def _find_form(sample: bytes, is_header: IsHeader) -> _Form | None:
+def _detect_dialect(sample: bytes, is_header: IsHeader) -> _Dialect | None:
     encoding = _encoding(sample)
     text = codecs.getincrementaldecoder(encoding)("replace").decode(sample)
     for delimiter in DELIMITERS:
@@ -125,7 +125,7 @@ def _find_form(sample: bytes, is_header: IsHeader) -> _Form | None:
         try:
             for titles, cells in zip(range(TITLE_ROWS + 1), reader, strict=False):
                 if is_header(frozenset(map(_column, cells))):
-                    return _Form(encoding=encoding, delimiter=delimiter, titles=titles)
+                    return _Dialect(encoding=encoding, delimiter=delimiter, titles=titles)
         except csv.Error:
             continue
     return None
@@ -137,7 +137,7 @@ def _column(name: str) -> str:
 
 def _plain(cell: str) -> str:
     """Normalise a cell: replace special whitespace with spaces, strip it, and apply Unicode NFC."""
-    return unicodedata.normalize("NFC", _WHITE.sub(" ", cell).strip())
+    return unicodedata.normalize("NFC", _ODD_WHITESPACE.sub(" ", cell).strip())
 
 
 def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
@@ -150,7 +150,7 @@ def _lines(file: File, opened: IO[bytes], encoding: str) -> Iterator[str]:
             yield line
 
 
-def _rows(file: File, form: _Form) -> Iterator[Row]:
+def _rows(file: File, form: _Dialect) -> Iterator[Row]:
     with file.open() as opened:
         text = _lines(file, opened, form.encoding)
         reader = csv.reader(text, delimiter=form.delimiter, skipinitialspace=True, strict=True)

@@ -82,23 +82,23 @@ def load_classifier(path: Path | None) -> LoadedClassifier:
     if chosen.is_dir():
         chosen = chosen / EXPRESSION_FILE
     _check_size(chosen)
-    found = read_model(chosen, what="expression classifier", form=FORMAT)
-    if found.about.get("classes") != list(CLASSES):
+    stored = read_model(chosen, what="expression classifier", form=FORMAT)
+    if stored.about.get("classes") != list(CLASSES):
         raise CheckpointError(f"{chosen} was trained for other classes than {', '.join(CLASSES)}")
-    config = from_json(json.dumps(found.about.get("config")))
+    config = from_json(json.dumps(stored.about.get("config")))
     module = ExpressionClassifier(config.classifier)
-    partners = found.about.get("partners", [])
+    partners = stored.about.get("partners", [])
     if not isinstance(partners, list):
         raise CheckpointError(f"{chosen} is damaged: its partners are not a list")
     for partner in partners:
         module.join(ExpressionClassifier(ClassifierConfig(**read_fields(ClassifierConfig, partner))))
-    replace(found, weights=restored(found.weights)).fill(module)
+    replace(stored, weights=restored(stored.weights)).fill(module)
     return LoadedClassifier(
         module=module.to(memory_format=torch.channels_last),
         config=config,
-        images_seen=int(str(found.about.get("images_seen", 0))),
-        training_digest=str(found.about.get("training_digest", "")),
-        digest=found.digest,
+        images_seen=int(str(stored.about.get("images_seen", 0))),
+        training_digest=str(stored.about.get("training_digest", "")),
+        digest=stored.digest,
         path=chosen,
     )
 

@@ -156,11 +156,13 @@ def open_faces(
             hint=f"put {FER_TABLES[0]} into one folder with the votes, and name that folder",
         )
     images = intake.frames(path)
-    found = _labels_of(intake, labels, rows) if need_labels else [_NOTHING_SAID] * len(images)
+    image_labels = _labels_of(intake, labels, rows) if need_labels else [_NO_LABEL] * len(images)
     faces = LabelledFaces(
         images=images,
-        labels=np.array([UNLABELLED if said.number is None else said.number for said in found], np.int64),
-        usages=tuple(said.usage for said in found),
+        labels=np.array(
+            [UNLABELLED if label.number is None else label.number for label in image_labels], np.int64
+        ),
+        usages=tuple(label.usage for label in image_labels),
         names=tuple(intake.names),
         file_hashes=tuple(intake.file_hashes),
         digest=intake.digest,
@@ -170,7 +172,7 @@ def open_faces(
     return _without_undecided(_without_copies_of_rows(faces, rows)) if need_labels else faces
 
 
-_NOTHING_SAID: Final = Label(number=None, usage=UNKNOWN_USAGE)
+_NO_LABEL: Final = Label(number=None, usage=UNKNOWN_USAGE)
 
 
 def _side(usage: str) -> Side:
@@ -200,7 +202,7 @@ def _take_table(
         if need_labels and row.label is None:
             census.leave(NO_CLASS)
             continue
-        side = _side((row.label or _NOTHING_SAID).usage)
+        side = _side((row.label or _NO_LABEL).usage)
         if intake.take_row(file, number, row.frame, side) and row.label is not None:
             labels[len(intake.names) - 1] = row.label
     return True
@@ -216,8 +218,8 @@ def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> lis
             )
         rows = dict(zip(rows, labels.votes, strict=True))
     others = [number for number in range(len(intake.paths)) if number not in rows]
-    found = dict(zip(others, labels.find([intake.paths[number] for number in others]), strict=True))
-    return [rows[number] if number in rows else found[number] for number in range(len(intake.paths))]
+    by_path = dict(zip(others, labels.find([intake.paths[number] for number in others]), strict=True))
+    return [rows[number] if number in rows else by_path[number] for number in range(len(intake.paths))]
 
 
 def _without_undecided(faces: LabelledFaces) -> LabelledFaces:
@@ -229,11 +231,9 @@ def _without_copies_of_rows(faces: LabelledFaces, rows: Mapping[int, Label]) -> 
     """Drop image files that duplicate a row of a pixel table, such as those that FERPlus's script exports."""
     if len(rows) in {0, len(faces)}:
         return faces
-    pictures = [
-        (image.tobytes(), _side(usage)) for image, usage in zip(faces.images, faces.usages, strict=True)
-    ]
-    in_rows = {pictures[number] for number in rows}
-    copies = [number not in rows and picture in in_rows for number, picture in enumerate(pictures)]
+    keys = [(image.tobytes(), _side(usage)) for image, usage in zip(faces.images, faces.usages, strict=True)]
+    in_rows = {keys[number] for number in rows}
+    copies = [number not in rows and key in in_rows for number, key in enumerate(keys)]
     return _without(faces, np.array(copies, dtype=np.bool_), COPY)
 
 

@@ -56,18 +56,20 @@ def predict(
     def answer(start: int) -> Probabilities:
         part = torch.from_numpy(images[start : start + BATCH].astype(np.float32)).unsqueeze(1).to(where)
         plain = standardize(part)
-        return torch.stack([_ask(member, plain) for member in module.members]).mean(0).cpu().numpy()
+        return (
+            torch.stack([_mean_over_views(member, plain) for member in module.members]).mean(0).cpu().numpy()
+        )
 
-    found: list[Probabilities] = []
+    batches: list[Probabilities] = []
     workers = torch.get_num_threads() if where.type == "cpu" else 1
     with _one_thread(), ThreadPoolExecutor(workers, initializer=torch.set_num_threads, initargs=(1,)) as pool:
         for probabilities in pool.map(answer, range(0, len(images), BATCH)):
-            found.append(probabilities)
+            batches.append(probabilities)
             on_images(len(probabilities))
-    return np.concatenate(found) if found else np.empty((0, len(CLASSES)), dtype=np.float32)
+    return np.concatenate(batches) if batches else np.empty((0, len(CLASSES)), dtype=np.float32)
 
 
-def _ask(network: ExpressionClassifier, images: Tensor) -> Tensor:
+def _mean_over_views(network: ExpressionClassifier, images: Tensor) -> Tensor:
     return torch.stack([torch.softmax(network(view), 1) for view in views(images, network.config)]).mean(0)
 
 

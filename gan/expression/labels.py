@@ -100,8 +100,8 @@ def _usage_as_a_whole(name: str) -> str:
 
 def usage_by_name(name: str) -> str:
     """Return the split in a name such as `Test Set` or `fer_train.csv`, or "" if it has none or several."""
-    said = set(map(_usage_as_a_whole, re.findall(r"[^\W\d_]+", name))) - {UNKNOWN_USAGE}
-    return _usage_as_a_whole(name) or (said.pop() if len(said) == 1 else UNKNOWN_USAGE)
+    usages = set(map(_usage_as_a_whole, re.findall(r"[^\W\d_]+", name))) - {UNKNOWN_USAGE}
+    return _usage_as_a_whole(name) or (usages.pop() if len(usages) == 1 else UNKNOWN_USAGE)
 
 
 def usage_by_folder(path: str) -> str:
@@ -155,7 +155,7 @@ class Labels:
             values = {row.value(FILE_COLUMNS): row_label(file, row) for row in rows}
             self._tables.append(Rows(folder=file.path[: -len(name)], values=values))
         elif (votes := read_votes(file)) is not None:
-            pairs = [(row.cells.get("image name", ""), _elected(file, row)) for row in votes]
+            pairs = [(row.cells.get("image name", ""), _majority_label(file, row)) for row in votes]
             self.votes = [label for _, label in pairs]
             self._tables.append(Rows(folder="", values=dict(pairs)))
         else:
@@ -169,21 +169,21 @@ class Labels:
         Raises:
             DatasetError: an image has no known class, or two.
         """
-        told: dict[str, Label] = {}
+        by_path: dict[str, Label] = {}
         for table in self._tables:
-            told.update(table.paths())
-        found = [told.get(path) for path in paths]
+            by_path.update(table.paths())
+        labels = [by_path.get(path) for path in paths]
         for table in self._tables:
-            if None in found:
-                fill_gaps(table, paths, found)
-        return [_settle(path, label) for path, label in zip(paths, found, strict=True)]
+            if None in labels:
+                fill_gaps(table, paths, labels)
+        return [_resolve_label(path, label) for path, label in zip(paths, labels, strict=True)]
 
 
 def _is_header(columns: Columns) -> bool:
     return not (columns.isdisjoint(FILE_COLUMNS) or columns.isdisjoint(CLASS_COLUMNS))
 
 
-def _settle(path: str, row: Label | None) -> Label:
+def _resolve_label(path: str, row: Label | None) -> Label:
     parent = PurePosixPath(path).parent
     folder = parent.name
     by_folder = class_number(folder)
@@ -205,7 +205,7 @@ def _settle(path: str, row: Label | None) -> Label:
     return Label(number=row.number, usage=row.usage or usage)
 
 
-def _elected(file: File, row: Row) -> Label:
+def _majority_label(file: File, row: Row) -> Label:
     """Return the label with most FERPlus votes. Its class is None on a tie, or if it is not one of the seven."""
     try:
         votes: Mapping[str, int] = {name: int(row.cells.get(name) or 0) for name in VOTES}

@@ -165,9 +165,9 @@ def _image(path: Path, number: int, line: dict[str, Any]) -> ImageExpression:
         file_hash=_hash(path, number, line.get("file_sha256")),
         probabilities=tuple(float(value) for value in values),
     )
-    said = (line.get("expression"), line.get("confidence"))
-    if said != (image.expression, max(image.probabilities)):
-        raise _bad(path, number, f"{image.expression} with {max(image.probabilities)}", str(said))
+    stated = (line.get("expression"), line.get("confidence"))
+    if stated != (image.expression, max(image.probabilities)):
+        raise _bad(path, number, f"{image.expression} with {max(image.probabilities)}", str(stated))
     return image
 
 

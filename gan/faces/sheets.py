@@ -77,8 +77,8 @@ def captioned_sheet(
     for number, (pixels, caption) in enumerate(zip(images, captions, strict=True)):
         row, column = divmod(number, columns)
         left, upper = MARGIN + column * cell_width, top + MARGIN + row * cell_height
-        picture = Image.fromarray(pixels).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
-        sheet.paste(picture, (left, upper))
+        enlarged = Image.fromarray(pixels).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
+        sheet.paste(enlarged, (left, upper))
         draw.multiline_text((left, upper + FACE_SIDE + 1), caption, fill=INK, font=font, spacing=1)
     return encode_png(np.asarray(sheet, dtype=np.uint8))
 

@@ -46,8 +46,8 @@ class Sample:
 
 def compare(left: Sample, right: Sample, network: FeatureNetwork, *, seed: int, rounds: int) -> list[Measure]:
     """Return the Fréchet and kernel distances between two sets, and precision, recall, density and coverage."""
-    common = _Common(network=network, seed=seed, left=left, right=right)
-    return [_frechet(common, rounds), _kernel(common), *_manifolds(common)]
+    common = _Comparison(network=network, seed=seed, left=left, right=right)
+    return [_frechet(common, rounds), _kernel(common), *_precision_recall(common)]
 
 
 def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Measure:
@@ -60,10 +60,10 @@ def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Me
         raise ValueError(f"{network.name} has no logits")
     from torch_fidelity.metric_isc import isc_features_to_metric
 
-    found = isc_features_to_metric(
+    result = isc_features_to_metric(
         torch.from_numpy(sample.features.logits), splits=INCEPTION_SPLITS, rng_seed=seed
     )
-    mean, deviation = (found[f"inception_score_{part}"] for part in ("mean", "std"))
+    mean, deviation = (result[f"inception_score_{part}"] for part in ("mean", "std"))
     low, high = around(mean, deviation / np.sqrt(INCEPTION_SPLITS))
     return Measure(
         name="inception_score" if network.canonical else f"is_{network.name}",
@@ -79,7 +79,7 @@ def inception_score(sample: Sample, network: FeatureNetwork, *, seed: int) -> Me
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Common:
+class _Comparison:
     network: FeatureNetwork
     seed: int
     left: Sample
@@ -108,7 +108,7 @@ class _Common:
         )
 
 
-def _frechet(common: _Common, rounds: int) -> Measure:
+def _frechet(common: _Comparison, rounds: int) -> Measure:
     left, right = common.both
     value = frechet_distance(left, right)
     draw = np.random.Generator(np.random.Philox(common.seed))
@@ -136,16 +136,16 @@ def _frechet(common: _Common, rounds: int) -> Measure:
     )
 
 
-def _kernel(common: _Common) -> Measure:
+def _kernel(common: _Comparison) -> Measure:
     from torch_fidelity.metric_kid import kid_features_to_metric
 
     left, right = (torch.from_numpy(part).float() for part in common.both)
     least = min(len(left), len(right))
     subset = min(KID_SUBSET_MAX, least // KID_LEAST_APART)
-    found = kid_features_to_metric(
+    result = kid_features_to_metric(
         left, right, kid_subsets=KID_SUBSETS, kid_subset_size=subset, rng_seed=common.seed, verbose=False
     )
-    mean, deviation = (found[f"kernel_inception_distance_{part}"] for part in ("mean", "std"))
+    mean, deviation = (result[f"kernel_inception_distance_{part}"] for part in ("mean", "std"))
     network = common.network
     return common.measure(
         "kid" if network.canonical else f"kd_{network.name}",
@@ -155,16 +155,16 @@ def _kernel(common: _Common) -> Measure:
     )
 
 
-def _manifolds(common: _Common) -> list[Measure]:
+def _precision_recall(common: _Comparison) -> list[Measure]:
     from prdc import compute_prdc
 
     generated, real = (part[:PRDC_MAX] for part in common.both)
     with redirect_stdout(io.StringIO()):  # prdc prints the sizes of both sets
-        found = compute_prdc(real_features=real, fake_features=generated, nearest_k=NEIGHBOURS)
+        result = compute_prdc(real_features=real, fake_features=generated, nearest_k=NEIGHBOURS)
     trials = {"precision": len(generated), "recall": len(real), "coverage": len(real)}
     measures = []
     for name in ("precision", "recall", "density", "coverage"):
-        value = float(found[name])
+        value = float(result[name])
         interval = wilson(round(value * trials[name]), trials[name]) if name in trials else None
         measures.append(
             common.measure(

@@ -33,10 +33,10 @@ def join_earlier(found: Evaluation, earlier: Mapping[str, Any]) -> Evaluation:
                 f"{found.facts[name]}"
             )
     own = {measure.name for measure in found.measures}
-    told = earlier.get("discriminator")
+    stored = earlier.get("discriminator")
     try:
         measures = [Measure.from_json(item) for item in earlier["measures"]]
-        judgement = Judgement.from_json(told) if isinstance(told, dict) else None
+        judgement = Judgement.from_json(stored) if isinstance(stored, dict) else None
     except (KeyError, TypeError, ValueError) as error:
         raise ReportError(
             f"the earlier evaluation is damaged ({error!r})", hint="run facechain evaluate again"

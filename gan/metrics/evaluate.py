@@ -188,11 +188,11 @@ def _in_space(
         Sample(name=name, features=network.features(part, advance))
         for name, part in zip(names, images, strict=True)
     )
-    found = compare(ours, unseen, network, seed=options.seed, rounds=options.rounds)
-    found += compare(seen, unseen, network, seed=options.seed, rounds=options.rounds)
+    measures = compare(ours, unseen, network, seed=options.seed, rounds=options.rounds)
+    measures += compare(seen, unseen, network, seed=options.seed, rounds=options.rounds)
     if ours.features.logits is not None:
-        found += [inception_score(sample, network, seed=options.seed) for sample in (ours, unseen)]
-    return found
+        measures += [inception_score(sample, network, seed=options.seed) for sample in (ours, unseen)]
+    return measures
 
 
 def _judge(loaded: LoadedGenerator, generated: Pixels, unseen: Pixels, device: Device) -> Judgement | None:

@@ -137,9 +137,9 @@ class InceptionV3:
         pooled, logits = [], []
         for start in range(0, len(images), INCEPTION_BATCH):
             batch = torch.from_numpy(images[start : start + INCEPTION_BATCH]).permute(0, 3, 1, 2)
-            found = self._module(batch.contiguous())
-            pooled.append(found[0].double().numpy())
-            logits.append(found[1].double().numpy())
+            outputs = self._module(batch.contiguous())
+            pooled.append(outputs[0].double().numpy())
+            logits.append(outputs[1].double().numpy())
             on_images(len(batch))
         return Features(pooled=np.concatenate(pooled), logits=np.concatenate(logits))
 
@@ -216,15 +216,15 @@ def _enlarged_features(
     network: Callable[[torch.Tensor], torch.Tensor], images: Pixels, side: int, on_images: OnImages
 ) -> Features:
     """Resize images to `side` with Pillow, scale them to [0, 1], and return their features in `network`."""
-    found = []
+    batches = []
     for start in range(0, len(images), DLIB_BATCH):
         large = [
             np.asarray(Image.fromarray(image).resize((side, side), Image.Resampling.BICUBIC))
             for image in images[start : start + DLIB_BATCH]
         ]
-        found.append(network(torch.from_numpy(np.stack(large)).permute(0, 3, 1, 2) / 255).double().numpy())
+        batches.append(network(torch.from_numpy(np.stack(large)).permute(0, 3, 1, 2) / 255).double().numpy())
         on_images(len(large))
-    return Features(pooled=np.concatenate(found))
+    return Features(pooled=np.concatenate(batches))
 
 
 def _cached_inception() -> Path:

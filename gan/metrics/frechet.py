@@ -53,16 +53,16 @@ def extract_features(
     """Return the pooled features (N, 1280) of (N, H, W, 3) uint8 images."""
     mean = torch.tensor(IMAGENET_MEAN).view(1, 3, 1, 1)
     std = torch.tensor(IMAGENET_STD).view(1, 3, 1, 1)
-    found: list[Floats] = []
+    batches: list[Floats] = []
     for start in range(0, len(images), BATCH):
         batch = torch.from_numpy(images[start : start + BATCH]).permute(0, 3, 1, 2).float() / 255
         resized = functional.interpolate(
             batch, size=(INPUT_SIDE, INPUT_SIDE), mode="bicubic", antialias=True, align_corners=False
         )
         features = extractor.module.extract_features((resized.clamp(0, 1) - mean) / std)  # type: ignore[operator]
-        found.append(features.mean(dim=(2, 3)).double().numpy())
+        batches.append(features.mean(dim=(2, 3)).double().numpy())
         on_images(len(batch))
-    return np.concatenate(found)
+    return np.concatenate(batches)
 
 
 def frechet_distance(left: Floats, right: Floats) -> float:

@@ -53,8 +53,8 @@ class Judgement:
     def to_json(self) -> dict[str, object]:
         """Return the confusion matrix and the metrics derived from it, with 95% Wilson intervals."""
         real, fake = self.true_real + self.false_fake, self.false_real + self.true_fake
-        told_real, right = self.true_real + self.false_real, self.true_real + self.true_fake
-        precision, recall = _share(self.true_real, told_real), _share(self.true_real, real)
+        predicted_real, right = self.true_real + self.false_real, self.true_real + self.true_fake
+        precision, recall = _share(self.true_real, predicted_real), _share(self.true_real, real)
         return {
             "held_out_real": real,
             "fresh_fakes": fake,
@@ -63,7 +63,7 @@ class Judgement:
                 "fake": {"real": self.false_real, "fake": self.true_fake},
             },
             "accuracy": _with_interval(right, real + fake),
-            "precision": _with_interval(self.true_real, told_real),
+            "precision": _with_interval(self.true_real, predicted_real),
             "recall": _with_interval(self.true_real, real),
             "f1": round(2 * precision * recall / (precision + recall), 4) if precision + recall > 0 else 0.0,
             "auc": {
@@ -121,7 +121,7 @@ def judge(on_real: Scores, on_fake: Scores, *, relativistic: bool = False) -> Ju
         false_real=fake,
         true_fake=len(counted[1]) - fake,
         auc=auc,
-        auc_interval=_around_area(auc, len(on_real), len(on_fake)),
+        auc_interval=_auc_interval(auc, len(on_real), len(on_fake)),
         scored=(len(on_real), len(on_fake)),
         threshold=threshold,
         threshold_method=method,
@@ -137,7 +137,7 @@ def equal_errors(on_real: Scores, on_fake: Scores) -> float:
     return float(candidates[np.abs(missed - passed).argmin()])
 
 
-def _around_area(area: float, real: int, fakes: int) -> tuple[float, float]:
+def _auc_interval(area: float, real: int, fakes: int) -> tuple[float, float]:
     """Return Hanley and McNeil's 95% interval for an AUC, given the sizes of both classes."""
     above, below = area / (2 - area), 2 * area**2 / (1 + area)
     spread = (area * (1 - area) + (real - 1) * (above - area**2) + (fakes - 1) * (below - area**2)) / (
@@ -150,12 +150,12 @@ def _around_area(area: float, real: int, fakes: int) -> tuple[float, float]:
 @torch.inference_mode()
 def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device: Device) -> Scores:
     """Return the discriminator's scores (N,) of (N, H, W, 3) uint8 images; positive means real."""
-    found = []
+    batches = []
     for start in range(0, len(images), BATCH):
         batch = torch.from_numpy(np.ascontiguousarray(images[start : start + BATCH].transpose(0, 3, 1, 2)))
         scaled = batch.to(device.torch_device).float().div_(HALF_RANGE).sub_(1.0)
-        found.append(discriminator(scaled).double().cpu().numpy())
-    return np.concatenate(found)
+        batches.append(discriminator(scaled).double().cpu().numpy())
+    return np.concatenate(batches)
 
 
 def _share(part: int, whole: int) -> float:

@@ -78,9 +78,9 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[Measure
         "real-fake": (real, generated),
         "fake-fake": (generated, generated),
     }
-    found = {kind: _uaci(*pair, draw) for kind, pair in kinds.items()}
+    by_kind = {kind: _uaci(*pair, draw) for kind, pair in kinds.items()}
     measures = []
-    for kind, values in found.items():
+    for kind, values in by_kind.items():
         low, high = around(float(values.mean()), float(values.std(ddof=1)) / math.sqrt(len(values)))
         measures.append(
             Measure(
@@ -93,10 +93,10 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[Measure
                 seed=str(seed),
             )
         )
-    base = f"real-real pairs ({len(found['real-real'])})"
+    base = f"real-real pairs ({len(by_kind['real-real'])})"
     for kind in ("real-fake", "fake-fake"):
-        label = f"{kind} pairs ({len(found[kind])})"
-        measures.append(_effect("effect_uaci", found[kind], found["real-real"], label, base))
+        label = f"{kind} pairs ({len(by_kind[kind])})"
+        measures.append(_effect("effect_uaci", by_kind[kind], by_kind["real-real"], label, base))
     return measures
 
 

@@ -28,7 +28,7 @@ class Speed:
 
 def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
     """Measure latency and throughput at each of `SIZES`."""
-    found = []
+    speeds = []
     for size in SIZES:
         renderer = Renderer(loaded, seed=bytes(32), device=device, micro_batch=size)
         renderer.render_micro_batch(0)
@@ -40,7 +40,7 @@ def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
                 torch.cuda.synchronize(device.torch_device)
             seconds.append(time.perf_counter() - started)
         middle = median(seconds)
-        found.append(
+        speeds.append(
             Speed(batch=size, latency_ms=round(middle * 1000, 3), images_per_second=round(size / middle, 1))
         )
-    return found
+    return speeds

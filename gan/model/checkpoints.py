@@ -136,15 +136,15 @@ def load_generator(path: Path) -> LoadedGenerator:
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.
     """
-    found = read_model(path, what="generator", form=FORMAT)
-    config = from_json(json.dumps(found.about.get("config")))
+    stored = read_model(path, what="generator", form=FORMAT)
+    config = from_json(json.dumps(stored.about.get("config")))
     module = make_generator(config.generator)
-    found.fill(module)
+    stored.fill(module)
     return LoadedGenerator(
         module=module,
         config=config,
-        images_seen=int(str(found.about.get("images_seen", 0))),
-        digest=found.digest,
+        images_seen=int(str(stored.about.get("images_seen", 0))),
+        digest=stored.digest,
         path=path,
     )
 
@@ -172,8 +172,8 @@ def load_state(path: Path) -> dict[str, object]:
 
 def newest_state(run: Path) -> Path | None:
     """Return the path of a run's latest training state, or None if it has none."""
-    found = sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))
-    return found[-1] if found else None
+    paths = sorted((run / CHECKPOINTS).glob(f"*/{STATE_FILE}"))
+    return paths[-1] if paths else None
 
 
 def state_to_resume(run: Path, *, resume: bool) -> Path | None:
@@ -204,7 +204,7 @@ def drop_old_states(run: Path) -> None:
 
 def state_tensors(state: Mapping[str, object], name: str) -> dict[str, Tensor]:
     """Return the `state_dict` that a training state stores under `name`."""
-    found = state.get(name)
-    if not isinstance(found, dict):
+    tensors = state.get(name)
+    if not isinstance(tensors, dict):
         raise CheckpointError(f"the training state is damaged: it lacks the part {name}")
-    return found
+    return tensors

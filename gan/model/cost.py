@@ -28,7 +28,7 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
     generator, discriminator = make_generator(config.generator), make_discriminator(config.discriminator)
     weights = (parameter_count(generator), parameter_count(discriminator))
     latents = torch.randn(2, config.generator.latent_dimension)
-    with _Counter() as update:
+    with _FlopCounter() as update:
         fake = generator(latents)
         if config.adapt:
             PooledFeatures(config.matching_side)(fake).sum().backward()
@@ -38,10 +38,10 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
         elif config.loss.single_pass:
             discriminator(torch.cat([fake.detach(), fake])).sum().backward()
         else:
-            _update_apart(config, discriminator, fake)
+            _separate_updates(config, discriminator, fake)
     flops = float(update.total)
     if config.loss.penalised:
-        with _Counter() as penalty:
+        with _FlopCounter() as penalty:
             gradient_penalty(discriminator, torch.cat([fake, fake])).backward()  # type: ignore[no-untyped-call]
         flops += penalty.total / config.loss.penalty_interval
     return {
@@ -54,7 +54,7 @@ def training_cost(config: TrainingConfig) -> dict[str, object]:
     }
 
 
-def _update_apart(config: TrainingConfig, discriminator: nn.Module, fake: Tensor) -> None:
+def _separate_updates(config: TrainingConfig, discriminator: nn.Module, fake: Tensor) -> None:
     discriminator(torch.cat([fake, fake]).detach()).sum().backward()
     discriminator.requires_grad_(requires_grad=False)
     if config.loss.kind is LossKind.RPGAN:
@@ -64,7 +64,7 @@ def _update_apart(config: TrainingConfig, discriminator: nn.Module, fake: Tensor
     discriminator.requires_grad_(requires_grad=True)
 
 
-class _Counter(TorchDispatchMode):  # type: ignore[no-untyped-call]
+class _FlopCounter(TorchDispatchMode):  # type: ignore[no-untyped-call]
     """Counts the floating-point operations that run inside this context, with torch's formulas.
 
     `FlopCounterMode` cannot be used, because its per-module tracking fails on second-order gradients.

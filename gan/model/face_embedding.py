@@ -109,14 +109,14 @@ def weights_path() -> Path:
     kept = kept_weights(Path(FILE).name)
     if kept.exists():
         return kept
-    found = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools
-    if found is None or not found.submodule_search_locations:
+    spec = importlib.util.find_spec(PACKAGE)  # importing it would need an old setuptools
+    if spec is None or not spec.submodule_search_locations:
         raise MissingPackageError(
             f"the face embedding is not installed: neither {kept} nor the package face-recognition-models "
             "exists",
             hint="pip install 'facechain-node[face]'",
         )
-    return Path(found.submodule_search_locations[0]) / FILE
+    return Path(spec.submodule_search_locations[0]) / FILE
 
 
 class _Block(nn.Module):

@@ -65,13 +65,13 @@ def normalized(images: Tensor) -> Tensor:
 def fuse_block(block: nn.Module) -> dict[str, nn.Conv2d]:
     """Fold each batch norm of an EfficientNet block into the preceding convolution. Return the convolutions by name."""
     parts = dict(block.named_children())
-    found = {}
+    convolutions = {}
     for name, norm in NORMS.items():
         if name in parts:
-            found[name] = fused(parts[name], parts[norm])
-            setattr(block, name, found[name])
+            convolutions[name] = fused(parts[name], parts[norm])
+            setattr(block, name, convolutions[name])
             setattr(block, norm, nn.Identity())
-    return found
+    return convolutions
 
 
 def fused(convolution: nn.Module, norm: nn.Module) -> nn.Conv2d:

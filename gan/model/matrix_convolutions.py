@@ -37,12 +37,12 @@ class _Halve(torch.autograd.Function):
         return _images(_patches(fine) @ _matrix(weight).t(), count, side // STRIDE)
 
     @staticmethod
-    def backward(ctx: Any, *slopes: Tensor) -> tuple[Tensor | None, Tensor | None]:
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, Tensor | None]:
         fine, weight = ctx.saved_tensors
-        (slope,) = slopes
+        (gradient,) = gradients
         return (
-            _Double.apply(slope, weight) if ctx.needs_input_grad[0] else None,
-            _Weigh.apply(fine, slope) if ctx.needs_input_grad[1] else None,
+            _Double.apply(gradient, weight) if ctx.needs_input_grad[0] else None,
+            _WeightGradient.apply(fine, gradient) if ctx.needs_input_grad[1] else None,
         )
 
 
@@ -56,16 +56,16 @@ class _Double(torch.autograd.Function):
         return _overlay(_rows(coarse) @ _matrix(weight), count, side)
 
     @staticmethod
-    def backward(ctx: Any, *slopes: Tensor) -> tuple[Tensor | None, Tensor | None]:
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, Tensor | None]:
         coarse, weight = ctx.saved_tensors
-        (slope,) = slopes
+        (gradient,) = gradients
         return (
-            _Halve.apply(slope, weight) if ctx.needs_input_grad[0] else None,
-            _Weigh.apply(slope, coarse) if ctx.needs_input_grad[1] else None,
+            _Halve.apply(gradient, weight) if ctx.needs_input_grad[0] else None,
+            _WeightGradient.apply(gradient, coarse) if ctx.needs_input_grad[1] else None,
         )
 
 
-class _Weigh(torch.autograd.Function):
+class _WeightGradient(torch.autograd.Function):
     """Weight gradient (C, F, 4, 4) of a stride-2 convolution between (N, F, 2S, 2S) and (N, C, S, S)."""
 
     @staticmethod
@@ -75,12 +75,12 @@ class _Weigh(torch.autograd.Function):
         return flat.view(coarse.shape[1], KERNEL, KERNEL, fine.shape[1]).permute(0, 3, 1, 2)
 
     @staticmethod
-    def backward(ctx: Any, *slopes: Tensor) -> tuple[Tensor | None, Tensor | None]:
+    def backward(ctx: Any, *gradients: Tensor) -> tuple[Tensor | None, Tensor | None]:
         fine, coarse = ctx.saved_tensors
-        (slope,) = slopes
+        (gradient,) = gradients
         return (
-            _Double.apply(coarse, slope) if ctx.needs_input_grad[0] else None,
-            _Halve.apply(fine, slope) if ctx.needs_input_grad[1] else None,
+            _Double.apply(coarse, gradient) if ctx.needs_input_grad[0] else None,
+            _Halve.apply(fine, gradient) if ctx.needs_input_grad[1] else None,
         )
 
 

@@ -75,11 +75,11 @@ class FrozenFeatures(nn.Module):
             images, size=(self._side, self._side), mode="bilinear", align_corners=False
         )
         passed = functional.relu6(self.stem(normalized(large.add(1).div(2))))
-        found = []
+        features = []
         for stage, deviation in zip(self.stages, DEVIATIONS, strict=True):
             passed = stage(passed)
-            found.append(passed / deviation)
-        return found
+            features.append(passed / deviation)
+        return features
 
 
 def _feature_head(channels: int, side: int, config: DiscriminatorConfig) -> nn.Module:
@@ -89,14 +89,14 @@ def _feature_head(channels: int, side: int, config: DiscriminatorConfig) -> nn.M
         side //= 2
     last = nn.Conv2d(HEAD_WIDTH, 2 * HEAD_WIDTH, 3, padding=1)
     layers += [last, nn.BatchNorm2d(2 * HEAD_WIDTH), nn.LeakyReLU(config.leak)]
-    return _bounded([*layers, nn.Conv2d(2 * HEAD_WIDTH, 1, 1)], config)
+    return _spectral_norm_head([*layers, nn.Conv2d(2 * HEAD_WIDTH, 1, 1)], config)
 
 
 def _pixel_head(config: DiscriminatorConfig) -> nn.Module:
     layers: list[nn.Module] = []
     for channels, width in zip((RGB, *config.widths), config.widths, strict=False):
         layers += _halving(channels, width, 4, config)
-    return _bounded([*layers, nn.Conv2d(config.widths[-1], 1, 1)], config)
+    return _spectral_norm_head([*layers, nn.Conv2d(config.widths[-1], 1, 1)], config)
 
 
 def _halving(channels: int, width: int, kernel: int, config: DiscriminatorConfig) -> list[nn.Module]:
@@ -106,7 +106,7 @@ def _halving(channels: int, width: int, kernel: int, config: DiscriminatorConfig
     return [*layers, nn.LeakyReLU(config.leak)]
 
 
-def _bounded(layers: list[nn.Module], config: DiscriminatorConfig) -> nn.Module:
+def _spectral_norm_head(layers: list[nn.Module], config: DiscriminatorConfig) -> nn.Module:
     head = nn.Sequential(*layers)
     initialize(head, config.init, leak=config.leak)
     for layer in layers:

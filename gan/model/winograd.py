@@ -88,8 +88,8 @@ class _Cut(torch.autograd.Function):
         return _cells(padded).contiguous()
 
     @staticmethod
-    def backward(_ctx: Any, *slopes: Tensor) -> Tensor:
-        return cast("Tensor", _Overlay.apply(*slopes))
+    def backward(_ctx: Any, *gradients: Tensor) -> Tensor:
+        return cast("Tensor", _Overlay.apply(*gradients))
 
 
 class _Overlay(torch.autograd.Function):
@@ -107,8 +107,8 @@ class _Overlay(torch.autograd.Function):
         return padded[:, 1:-1, 1:-1].contiguous().permute(0, 3, 1, 2)
 
     @staticmethod
-    def backward(_ctx: Any, *slopes: Tensor) -> Tensor:
-        return cast("Tensor", _Cut.apply(*slopes))
+    def backward(_ctx: Any, *gradients: Tensor) -> Tensor:
+        return cast("Tensor", _Cut.apply(*gradients))
 
 
 def _cells(padded: Tensor) -> Tensor:

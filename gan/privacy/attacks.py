@@ -75,9 +75,9 @@ def nearest_images(images: Pixels, others: Pixels) -> Nearest:
     for start in range(0, len(images), BLOCK):
         points = _flat(images[start : start + BLOCK], centre)
         distances = (points**2).sum(dim=1, keepdim=True) + squares - 2.0 * points @ targets.T
-        found = distances.min(dim=1)
-        best.append(found.values.clamp(min=0).double())
-        index.append(found.indices % len(others))
+        nearest = distances.min(dim=1)
+        best.append(nearest.values.clamp(min=0).double())
+        index.append(nearest.indices % len(others))
     size = targets.shape[1]
     return Nearest(rms=(torch.cat(best) / size).sqrt().numpy(), index=torch.cat(index).numpy())
 
@@ -90,12 +90,12 @@ def _flat(images: Pixels, centre: NDArray[np.float32]) -> torch.Tensor:
 def discriminator_scores(discriminator: torch.nn.Module, images: Pixels, device: Device) -> Floats:
     """Return the discriminator's score for each image, averaged with that of its mirror image."""
     module = discriminator.to(device.torch_device).eval()
-    found = []
+    batches = []
     for start in range(0, len(images), BLOCK):
         block = torch.from_numpy(images[start : start + BLOCK]).to(device.torch_device)
         points = block.permute(0, 3, 1, 2).float() / HALF_RANGE - 1.0
-        found.append((module(points) + module(points.flip(3))).double().cpu() / 2)
-    scores: Floats = torch.cat(found).numpy()
+        batches.append((module(points) + module(points.flip(3))).double().cpu() / 2)
+    scores: Floats = torch.cat(batches).numpy()
     return scores
 
 

@@ -110,7 +110,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
                 f"too few {role} for a membership attack: {people} people of the {MIN_PEOPLE} needed"
             )
     ranks = _Ranks.of(members.scores, non_members.scores)
-    auc, found = ranks.measure(np.ones(len(members.scores)), np.ones(len(non_members.scores)))
+    auc, true_rates = ranks.measure(np.ones(len(members.scores)), np.ones(len(non_members.scores)))
     draw = np.random.default_rng(seed)
     repeated = [
         ranks.measure(_weights(members, draw), _weights(non_members, draw)) for _ in range(RESAMPLINGS)
@@ -119,7 +119,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
     low, high = np.quantile([area for area, _ in repeated], tails)
     count = len(non_members.scores)
     points = tuple(
-        _point(rate, found[k], np.quantile([rates[k] for _, rates in repeated], tails), count)
+        _point(rate, true_rates[k], np.quantile([rates[k] for _, rates in repeated], tails), count)
         for k, rate in enumerate(FALSE_POSITIVE_RATES)
     )
     return Attack(
@@ -134,7 +134,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
     )
 
 
-def _point(rate: float, found: float, interval: Floats, count: int) -> OperatingPoint:
+def _point(rate: float, true_rate: float, interval: Floats, count: int) -> OperatingPoint:
     allowed = int(count * rate)
     if allowed < 1:
         note = f"not measurable: needs {round(1 / rate):,} non-members, has {count:,}"
@@ -144,7 +144,7 @@ def _point(rate: float, found: float, interval: Floats, count: int) -> Operating
     coarse = allowed < COARSE_FALSE_POSITIVES
     return OperatingPoint(
         false_positive_rate=rate,
-        true_positive_rate=round(found, 5),
+        true_positive_rate=round(true_rate, 5),
         low=round(float(interval[0]), 5),
         high=round(float(interval[1]), 5),
         note=f"coarse: {allowed} false positives of {count:,}" if coarse else "",

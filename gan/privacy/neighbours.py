@@ -51,14 +51,14 @@ class Neighbours:
 
 def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> Neighbours:
     """Compare every generated face with every training face, and with held-out ones."""
-    found = nearest_images(generated, training.images)
+    nearest = nearest_images(generated, training.images)
     count = min(len(training), len(held_out))
     inside = choose_people(training, images=count).images[:count]
     seen = nearest_images(generated, inside).rms
     unseen = nearest_images(generated, held_out.images[:count]).rms
     return Neighbours(
-        rms=found.rms,
-        index=found.index,
+        rms=nearest.rms,
+        index=nearest.index,
         nearer_to_training=float((seen < unseen).mean() + 0.5 * (seen == unseen).mean()),
         compared=count,
     )
@@ -79,8 +79,8 @@ def write_sheet(run: Path, generated: Pixels, training: FaceSet, neighbours: Nei
         row, column = divmod(number, PAIR_COLUMNS)
         left, upper = MARGIN + column * cell[0], top + row * cell[1]
         for shift, face in ((0, generated[which]), (FACE_SIDE, training.images[neighbours.index[which]])):
-            picture = Image.fromarray(face).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
-            sheet.paste(picture, (left + shift, upper))
+            enlarged = Image.fromarray(face).resize((FACE_SIDE, FACE_SIDE), Image.Resampling.NEAREST)
+            sheet.paste(enlarged, (left + shift, upper))
         draw.text((left, upper + FACE_SIDE + 1), f"{neighbours.rms[which]:.1f}", fill=INK, font=font)
     folder = run / FOLDER
     folder.mkdir(mode=0o700, exist_ok=True)

@@ -84,9 +84,9 @@ class PrivacyReport:
         """A one-line description of the differential privacy guarantee, or of its absence."""
         if not self.guarantee:
             return NO_GUARANTEE
-        found = self.guarantee
-        stated = f"ε = {found['dp_epsilon']}, δ = {found['dp_delta']} per {found['dp_unit']}"
-        warning = epsilon_warning(found)
+        details = self.guarantee
+        stated = f"ε = {details['dp_epsilon']}, δ = {details['dp_delta']} per {details['dp_unit']}"
+        warning = epsilon_warning(details)
         return stated if warning is None else f"{stated}, but {warning}; train it again"
 
     @property
@@ -99,7 +99,7 @@ class PrivacyReport:
             "statement": self.statement,
             "guarantee": dict(self.guarantee),
             "warning": epsilon_warning(self.guarantee),
-            "bounds": [{"fpr": rate, "tpr_at_most": found} for rate, found in self.bounds.items()],
+            "bounds": [{"fpr": rate, "tpr_at_most": tpr} for rate, tpr in self.bounds.items()],
             "attacks": [attack.to_json() for attack in self.attacks],
             "leaks": sorted({attack.name for attack in self.attacks if attack.succeeds}),
             "measured": dict(self.measured),
@@ -137,7 +137,7 @@ def report_on(
         PrivacyError: other data, or too few people for the attacks.
     """
     about = data_of_run(folder)
-    _check_sound(folder, about, faces)
+    _check_split(folder, about, faces)
     if faces.digest != about["digest"]:
         raise PrivacyError(
             f"{faces.source} is not the data this generator was trained on: its digest is {faces.digest}, "
@@ -187,7 +187,7 @@ def report_on(
     )
 
 
-def _check_sound(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
+def _check_split(folder: Path, about: Mapping[str, str], faces: FaceSet) -> None:
     """Raise `PrivacyError` for a run of release 0.1.0 whose held-out faces may have been trained on."""
     fault = find_fault(about, faces)
     if fault is None:
@@ -265,11 +265,11 @@ def _duplicate_facts(generated: Pixels) -> dict[str, object]:
 
 def _guarantee(stages: tuple[StageRecord, ...]) -> dict[str, str]:
     """Return the `dp_` details of the training record. They are empty if the run was not differentially private."""
-    found: dict[str, str] = {}
+    details: dict[str, str] = {}
     for record in stages:
         if record.stage_type is StageType.TRAINING:
-            found = {key: value for key, value in record.details if key.startswith("dp_")}
-    return found
+            details = {key: value for key, value in record.details if key.startswith("dp_")}
+    return details
 
 
 def _bounds(guarantee: Mapping[str, str]) -> dict[float, float]:
@@ -286,9 +286,7 @@ def _record(
     guarantee: Mapping[str, str],
 ) -> StageRecord:
     facts = {**measured, **{key: value for key, value in guarantee.items() if key in STATED}}
-    facts |= {
-        f"dp_tpr_at_most_at_fpr_{rate:g}": round(found, 5) for rate, found in _bounds(guarantee).items()
-    }
+    facts |= {f"dp_tpr_at_most_at_fpr_{rate:g}": round(tpr, 5) for rate, tpr in _bounds(guarantee).items()}
     if guarantee:
         facts["figures"] = "measured on training faces without noise: outside of the guarantee"
     for attack in attacks:
@@ -299,8 +297,8 @@ def _record(
             f"{key}_compared": f"{attack.members} members, {attack.non_members} others",
         }
         for point in attack.points:
-            found = point.note if point.true_positive_rate is None else f"{point.true_positive_rate:g}"
-            facts[f"{key}_tpr_at_fpr_{point.false_positive_rate:g}"] = found
+            tpr = point.note if point.true_positive_rate is None else f"{point.true_positive_rate:g}"
+            facts[f"{key}_tpr_at_fpr_{point.false_positive_rate:g}"] = tpr
     model = find_label(stages, StageType.TRAINING)
     return StageRecord(
         label=LABEL,

@@ -42,13 +42,13 @@ def verify_faces(
         MissingPackageError: the face embedding is not installed.
     """
     verifier = FaceFilter(training, held_out, false_match_rate=false_match_rate)
-    found = verifier.calibration
+    calibration = verifier.calibration
     return Verification(
         generated_accepted=float((~verifier.check(generated).accepted).mean()),
-        strangers_accepted=found.unrelated_rejected,
-        same_person_accepted=found.true_match_rate,
+        strangers_accepted=calibration.unrelated_rejected,
+        same_person_accepted=calibration.true_match_rate,
         method=(
             f"dlib's face embedding, {verifier.framing.name}, false-match rate {false_match_rate:g}, "
-            f"{found.impostor_pairs // len(training)} faces of strangers"
+            f"{calibration.impostor_pairs // len(training)} faces of strangers"
         ),
     )

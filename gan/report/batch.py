@@ -146,5 +146,5 @@ def _part_of(place: int, parts: Sequence[Placed]) -> Placed | None:
 
 def _image(folder: Path, record: Record) -> Pixels:
     data = read_bounded(folder / IMAGES / image_name(record.generator_index), PICTURE_BYTES_MAX)
-    with Image.open(io.BytesIO(data), formats=("PNG",)) as picture:
-        return np.asarray(picture.convert("RGB"))
+    with Image.open(io.BytesIO(data), formats=("PNG",)) as image:
+        return np.asarray(image.convert("RGB"))

@@ -43,7 +43,7 @@ def check_evaluation(
     Raises:
         ReportError: they belong to another generator, or the evaluation predates confidence intervals.
     """
-    trained = _trained(stages)
+    trained = _trained_generator(stages)
     if trained is not None and trained != generator:
         raise ReportError(f"{folder / STAGE_FILE} belongs to another generator than the run's")
     if document is None:
@@ -62,7 +62,7 @@ def check_evaluation(
 
 def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) -> None:
     """Raise `ReportError` unless the batch was made by the generator with this hash."""
-    trained = _trained(stages)
+    trained = _trained_generator(stages)
     if trained != generator:
         raise ReportError(f"{folder} was made by another generator than the run's")
 
@@ -80,6 +80,6 @@ def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> N
         raise ReportError(f"{receipt} is the receipt of another batch (group {named}, {ends[-1]} images)")
 
 
-def _trained(stages: Sequence[StageRecord]) -> str | None:
-    found = [record for record in stages if record.stage_type is StageType.TRAINING]
-    return found[-1].artifact.hex() if found else None
+def _trained_generator(stages: Sequence[StageRecord]) -> str | None:
+    trainings = [record for record in stages if record.stage_type is StageType.TRAINING]
+    return trainings[-1].artifact.hex() if trainings else None

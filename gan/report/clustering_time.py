@@ -36,12 +36,12 @@ def time_clustering(folder: Path, record: StageRecord) -> ClusteringTime:
     Raises:
         ConfigError: the record's settings are invalid.
     """
-    told: Mapping[str, Any] = dict(record.details)
+    details: Mapping[str, Any] = dict(record.details)
     images = read_images(folder, IMAGES_MAX)
     options = ClusteringOptions(
-        clusters=min(int(told["clusters"]), len(images)),
-        components=int(told["components"]),
-        backend=Backend(told["backend"]),
+        clusters=min(int(details["clusters"]), len(images)),
+        components=int(details["components"]),
+        backend=Backend(details["backend"]),
     )
     started, processor = time.perf_counter(), time.process_time()
     cluster_images(images, options=options, seed=SEED)

@@ -107,9 +107,11 @@ class Gathered:
     @property
     def heights(self) -> tuple[int, ...]:
         """The heights of the blocks that contain the batch's stage and batch statements."""
-        told = [item.get("height") for item in self.anchored.values()]
+        stage_heights = [item.get("height") for item in self.anchored.values()]
         return tuple(
-            int(height) for height in (*told, *(part.height for part in self.parts)) if height is not None
+            int(height)
+            for height in (*stage_heights, *(part.height for part in self.parts))
+            if height is not None
         )
 
 
@@ -125,8 +127,12 @@ def gather(sources: Sources) -> Gathered:
     _check_folders(sources)
     folder = sources.evaluation if sources.evaluation is not None else run
     document = read_document(folder / REPORT_FILE)
-    told = read_document(batch / BATCH_FILE) if batch is not None else None
-    made = tuple(StageRecord.from_json(record) for record in told["stages"]) if told is not None else ()
+    batch_json = read_document(batch / BATCH_FILE) if batch is not None else None
+    made = (
+        tuple(StageRecord.from_json(record) for record in batch_json["stages"])
+        if batch_json is not None
+        else ()
+    )
     stages = _stages(sources, document, made)
     anchored, parts = _receipt(sources.receipt, batch, made)
     stats = read_stats(run)
@@ -136,7 +142,7 @@ def gather(sources: Sources) -> Gathered:
         dataset=read_document(run / DATASET_FILE),
         cost=_cost(stats, sources.watts),
         evaluation=document,
-        batch=told,
+        batch=batch_json,
         ablation=None if sources.ablation is None else read_document(sources.ablation / ABLATION_FILE),
         expressions=expressions(batch) if batch is not None else None,
         mined=sources.mined,
@@ -146,7 +152,7 @@ def gather(sources: Sources) -> Gathered:
         parts=parts,
         trail=trail(batch, parts, stages, anchored) if batch is not None else (),
         pictures=_pictures(sources, folder, parts),
-        missing=tuple(_missing(document, told, stages, anchored, stats)),
+        missing=tuple(_missing(document, batch_json, stages, anchored, stats)),
     )
 
 
@@ -212,11 +218,11 @@ def _receipt(
     if batch is None:
         raise ReportError("--receipt needs the batch that it belongs to", hint="add --batch BATCH")
     try:
-        told = _told_receipt(document)
-        items = {str(item["label"]): dict(item) for item in told["stages"] if item["id"] is not None}
+        content = _extract_receipt(document)
+        items = {str(item["label"]): dict(item) for item in content["stages"] if item["id"] is not None}
         anchored = {identity(record): items[record.label] for record in made if record.label in items}
-        parts = placed_parts(told)
-        check_receipt(receipt, told, read_records(batch))
+        parts = placed_parts(content)
+        check_receipt(receipt, content, read_records(batch))
         return anchored, parts
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ReportError(
@@ -225,11 +231,11 @@ def _receipt(
         ) from error
 
 
-def _told_receipt(document: Mapping[str, Any]) -> Mapping[str, Any]:
+def _extract_receipt(document: Mapping[str, Any]) -> Mapping[str, Any]:
     """Extract the receipt from the JSON output of `submit` or `produce`. Raise ValueError if there are several."""
     if "receipts" in document:
-        (told,) = document["receipts"]
-        return dict(told)
+        (receipt,) = document["receipts"]
+        return dict(receipt)
     return dict(document.get("receipt", document))
 
 
@@ -269,31 +275,31 @@ def _pictures(sources: Sources, evaluation: Path, parts: Sequence[Placed]) -> di
             "sizes": (clusters / HISTOGRAM_FILE, "sizes of the clusters"),
             "medoids": (clusters / MEDOIDS_FILE, "the face nearest to each centroid"),
         }
-    found = {
-        name: Picture(caption=caption, data=_embedded(read_bounded(path, PICTURE_BYTES_MAX)))
+    from_files = {
+        name: Picture(caption=caption, data=_data_url(read_bounded(path, PICTURE_BYTES_MAX)))
         for name, (path, caption) in wanted.items()
         if path is not None and path.is_file()
     }
-    return found | _drawn(sources, parts)
+    return from_files | _drawn(sources, parts)
 
 
 def _drawn(sources: Sources, parts: Sequence[Placed]) -> dict[str, Picture]:
     """Draw the report's images that are not read from files: the grid of real faces and the batch's contact sheet."""
-    found = {}
+    drawn = {}
     if sources.real is not None:
         grid = sample_grid(sources.real[:REAL_FACES], columns=REAL_COLUMNS)
-        found["real"] = Picture(
+        drawn["real"] = Picture(
             caption="photographs of people that training never saw: the data set's terms apply to this page",
-            data=_embedded(grid),
+            data=_data_url(grid),
         )
     sheet = registered_sheet(sources.batch, parts) if sources.batch is not None and parts else None
     if sheet is not None:
-        found["sheet"] = Picture(
+        drawn["sheet"] = Picture(
             caption="faces spread over the batch, each with its block and the first digits of its pixels' hash",
-            data=_embedded(sheet),
+            data=_data_url(sheet),
         )
-    return found
+    return drawn
 
 
-def _embedded(data: bytes) -> str:
+def _data_url(data: bytes) -> str:
     return "data:image/png;base64," + base64.b64encode(data).decode()

@@ -52,7 +52,7 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     expected = HEX**mined.zero_digits
     paper_hashes = PAPER_IMAGES * HEX**PAPER_ZERO_DIGITS
     slowest = max(mined.block_seconds) * 1000
-    found = [
+    lines = [
         ("search", mined.searcher),
         ("difficulty", f"{mined.zero_digits} leading zero hex digits: {expected:,} hashes expected a block"),
         ("blocks mined for this page", f"{len(mined.block_seconds)}, each on the one before"),
@@ -65,8 +65,8 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
     ]
     if statements:
         where = f", included in {_heights(heights)}" if heights else ", not on a chain yet"
-        found.append(("this run's batch", f"{statements} statements{where}"))
-    found += [
+        lines.append(("this run's batch", f"{statements} statements{where}"))
+    lines += [
         (
             "as the paper mines, a block for each of 202,599 images",
             f"{paper_hashes:.3g} hashes: {_duration(paper_hashes / rate)} at the rate above",
@@ -80,7 +80,7 @@ def rows(mined: MinedBlocks, *, statements: int, heights: Sequence[int]) -> tupl
             f"{paper_hashes / PAPER_SECONDS / 1e6:.2f} million hashes a second; the text also says that a subset was mined",
         ),
     ]
-    return tuple(found)
+    return tuple(lines)
 
 
 def _heights(heights: Sequence[int]) -> str:

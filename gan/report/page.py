@@ -115,18 +115,18 @@ def present_parts(gathered: Gathered) -> frozenset[str]:
 
 
 def _answers(claim: Claim, gathered: Gathered) -> Iterable[str]:
-    found: list[str] = []
+    lines: list[str] = []
     for pattern in claim.figures:
-        found += _figures(pattern, gathered)
-    return found or ([NOT_MEASURED] if claim.figures else ["—"])
+        lines += _figures(pattern, gathered)
+    return lines or ([NOT_MEASURED] if claim.figures else ["—"])
 
 
 def _figures(pattern: str, gathered: Gathered) -> list[str]:
     if pattern == "discriminator":
         return _verdict_words(gathered)
     if pattern in _WORDS:
-        found = _WORDS[pattern](gathered)
-        return [found] if found else []
+        text = _WORDS[pattern](gathered)
+        return [text] if text else []
     if pattern == "speed":
         return [
             f"{item['latency_ms']} ms a call of {item['batch']} ({item['images_per_second']:,} images/s)"
@@ -140,12 +140,12 @@ def _figures(pattern: str, gathered: Gathered) -> list[str]:
 
 
 def _verdict_words(gathered: Gathered) -> list[str]:
-    told = judgement_of(gathered.evaluation)
-    if told is None:
+    results = judgement_of(gathered.evaluation)
+    if results is None:
         return []
     return [
-        *(f"{name} {told[name]['value']}" for name in ("accuracy", "precision", "recall")),
-        f"F1 {told['f1']}, area {told['auc']['value']}",
+        *(f"{name} {results[name]['value']}" for name in ("accuracy", "precision", "recall")),
+        f"F1 {results['f1']}, area {results['auc']['value']}",
     ]
 
 
@@ -175,10 +175,10 @@ def _mining_words(gathered: Gathered) -> str:
 
 
 def _clustering_words(gathered: Gathered) -> str:
-    told = gathered.clustered
-    if told is None:
+    timing = gathered.clustered
+    if timing is None:
         return ""
-    return f"{told.images:,} images into {told.clusters} in {told.seconds:.2f} s ({told.processor_seconds:.2f} s of processor time)"
+    return f"{timing.images:,} images into {timing.clusters} in {timing.seconds:.2f} s ({timing.processor_seconds:.2f} s of processor time)"
 
 
 def _stage_words(kind: StageType, gathered: Gathered) -> str:

@@ -66,20 +66,20 @@ def measures_of(evaluation: Evaluation | None) -> Sequence[Mapping[str, Any]]:
 
 def judgement_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
     """Return an evaluation's discriminator results, or None if it has none."""
-    told = evaluation.get("discriminator") if evaluation else None
-    return told if isinstance(told, dict) else None
+    results = evaluation.get("discriminator") if evaluation else None
+    return results if isinstance(results, dict) else None
 
 
 def list_of(evaluation: Evaluation | None, name: str) -> Sequence[Mapping[str, Any]]:
     """Return the list that an evaluation stores under `name`, or an empty one."""
-    found = evaluation.get(name) if evaluation else None
-    return found if isinstance(found, list) else ()
+    items = evaluation.get(name) if evaluation else None
+    return items if isinstance(items, list) else ()
 
 
 def codec_of(evaluation: Evaluation | None) -> Mapping[str, Any] | None:
     """Return an evaluation's PNG and hashing times, or None if it predates them."""
-    told = evaluation.get("codec") if evaluation else None
-    return told if isinstance(told, dict) else None
+    times = evaluation.get("codec") if evaluation else None
+    return times if isinstance(times, dict) else None
 
 
 def show_measure(measure: Mapping[str, Any]) -> str:
@@ -98,8 +98,8 @@ def show_value(measure: Mapping[str, Any]) -> str:
 
 def spaces_of(evaluation: Evaluation | None) -> tuple[tuple[str, str], ...]:
     """Return the distinct (feature network, resizer) pairs that an evaluation used."""
-    found = ((item["space"], item.get("resizer", "")) for item in measures_of(evaluation) if "space" in item)
-    return tuple(dict.fromkeys(found))
+    spaces = ((item["space"], item.get("resizer", "")) for item in measures_of(evaluation) if "space" in item)
+    return tuple(dict.fromkeys(spaces))
 
 
 def matrix_rows(judgement: Mapping[str, Any]) -> tuple[MatrixRow, ...]:
@@ -158,8 +158,8 @@ def uaci_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
     return tuple(lines)
 
 
-def _verdict(told: object) -> str:
-    if not isinstance(told, dict):
-        return str(told)
-    low, high = told["interval"]
-    return f"{told['value']} [{low}, {high}]"
+def _verdict(metric: object) -> str:
+    if not isinstance(metric, dict):
+        return str(metric)
+    low, high = metric["interval"]
+    return f"{metric['value']} [{low}, {high}]"

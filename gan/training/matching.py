@@ -89,28 +89,28 @@ class MatchingTrainer(Trainer):
     def _update_generator(self, real: Tensor, fake: Tensor) -> None:
         if not self._moments:
             self._measure()
-        slope = sum(self._ask(name, fake.detach()) for name in self._teachers)
+        gradient = sum(self._teacher_gradient(name, fake.detach()) for name in self._teachers)
         self._g_adam.zero_grad(set_to_none=True)
-        fake.backward(slope / len(fake))  # type: ignore[no-untyped-call]
+        fake.backward(gradient / len(fake))  # type: ignore[no-untyped-call]
         self.group.average_gradients(self.generator.parameters())
         self._g_adam.step()
 
-    def _ask(self, name: str, fake: Tensor) -> Tensor:
+    def _teacher_gradient(self, name: str, fake: Tensor) -> Tensor:
         """Return the gradient of one teacher's loss with respect to the images, and update its running moments."""
         teacher, (goal, running) = self._teachers[name], self._moments[name]
         transport = Transport(running, goal)
-        slopes, seen = [], []
+        gradients, seen = [], []
         for part in teacher.parts(fake):
             points = goal.place(teacher.network(part.requires_grad_()))
             seen.append(points.detach())
-            slopes.append(torch.autograd.grad(points, part, transport.excess(seen[-1]))[0])
-        slope = torch.cat(slopes)
-        power = slope.square().mean()
+            gradients.append(torch.autograd.grad(points, part, transport.excess(seen[-1]))[0])
+        gradient = torch.cat(gradients)
+        power = gradient.square().mean()
         newest = GeneratedMoments.of(torch.cat(seen), goal, around=running.mean)
         self.group.average([newest.mean, newest.covariance, power])
         self._moments[name] = goal, running.moved_to(newest, images=self.config.batch)
         self._sums["g_loss"] += transport.distance / len(running.mean)
-        return slope * teacher.share / power.sqrt().clamp_min(LEAST)
+        return gradient * teacher.share / power.sqrt().clamp_min(LEAST)
 
     @torch.no_grad()
     def _measure(self) -> None:

@@ -102,9 +102,9 @@ def open_start(*names: str) -> Start:
         CheckpointError: there are none, or they are damaged.
         ConfigError: several that are different networks.
     """
-    found = [_open(name) for name in names]
-    start = found[0] if len(found) == 1 else _mean([start.generator for start in found])
-    return replace(start, folders=tuple(_folder(each.generator.path) for each in found))
+    starts = [_open(name) for name in names]
+    start = starts[0] if len(starts) == 1 else _mean([start.generator for start in starts])
+    return replace(start, folders=tuple(_folder(each.generator.path) for each in starts))
 
 
 def _folder(generator: Path) -> Path:

@@ -79,7 +79,7 @@ class Trainer:
             keep_large_blocks()
             quicken(self.generator, tiled=True)
             quicken(self.discriminator, tiled=True)
-        self._generate, self._score = self._runners(compiled=compiled)
+        self._generate, self._score = self._compile_networks(compiled=compiled)
         self._settings = settings_at(config, 0)
         self._g_adam = self._make_adam(self.generator)
         self._d_adam = self._make_adam(self.discriminator)
@@ -90,7 +90,7 @@ class Trainer:
         self._counted = 0
         self._penalties = 0
 
-    def _runners(self, *, compiled: bool) -> tuple[Network, Network]:
+    def _compile_networks(self, *, compiled: bool) -> tuple[Network, Network]:
         if not compiled:
             return self.generator, self.discriminator
         if self.config.loss.penalised:

@@ -91,7 +91,7 @@ def spending(mechanism: Mechanism, steps: int) -> Spending:
     history = [(mechanism.noise_multiplier, mechanism.sample_rate, steps)]
     tight, loose = PRVAccountant(), RDPAccountant()
     tight.history, loose.history = list(history), list(history)
-    with _undisturbed():
+    with _quiet_accountants():
         prv = float(tight.get_epsilon(mechanism.delta, eps_error=EPSILON_ERROR))
         rdp = float(loose.get_epsilon(mechanism.delta))
     if not prv <= rdp * (1 + DISAGREEMENT) + 2 * EPSILON_ERROR:
@@ -107,7 +107,7 @@ def least_noise(config: PrivacyConfig, *, rate: float, steps: int) -> float:
     Raises:
         PrivacyError: no noise is enough.
     """
-    with _undisturbed():
+    with _quiet_accountants():
         try:
             enough = get_noise_multiplier(
                 target_epsilon=config.epsilon,
@@ -161,7 +161,7 @@ def _rounded_up(value: float) -> float:
 
 
 @contextmanager
-def _undisturbed() -> Iterator[None]:
+def _quiet_accountants() -> Iterator[None]:
     """Suppress the accountants' harmless warnings about log(0) and about a loose RDP order."""
     with np.errstate(divide="ignore", over="ignore"), warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="Optimal order is the")

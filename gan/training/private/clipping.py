@@ -29,7 +29,7 @@ Loss = Callable[[Tensor], Tensor]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Use:
+class _LayerPass:
     """One layer's input and output gradient, recorded during a pass over N images."""
 
     layer: nn.Conv2d | nn.Linear
@@ -43,16 +43,18 @@ class _Use:
             length = self.inputs.double().square().sum(1) + float(self.layer.bias is not None)
             return self.gradient.double().square().sum(1) * length
         layer = self.layer
-        given = self.gradient.flatten(2)
-        got = functional.unfold(self.inputs, layer.kernel_size, layer.dilation, _padding(layer), layer.stride)
-        places, outputs, weights = given.shape[2], given.shape[1], got.shape[1]
+        gradient = self.gradient.flatten(2)
+        patches = functional.unfold(
+            self.inputs, layer.kernel_size, layer.dilation, _padding(layer), layer.stride
+        )
+        places, outputs, weights = gradient.shape[2], gradient.shape[1], patches.shape[1]
         if places * (outputs + weights) < outputs * weights:
             # In float64: large terms may cancel, and a norm that is too small clips too little.
-            squares = (_gram(got) * _gram(given)).sum((1, 2))
+            squares = (_gram(patches) * _gram(gradient)).sum((1, 2))
         else:
-            squares = torch.bmm(given, got.transpose(1, 2)).double().square().sum((1, 2))
+            squares = torch.bmm(gradient, patches.transpose(1, 2)).double().square().sum((1, 2))
         if layer.bias is not None:
-            squares = squares + given.sum(2).double().square().sum(1)
+            squares = squares + gradient.sum(2).double().square().sum(1)
         return squares
 
     def scaled_sum(self, factors: Tensor) -> list[Tensor]:
@@ -60,10 +62,10 @@ class _Use:
         layer = self.layer
         gradient = self.gradient * factors.view(-1, *[1] * (self.gradient.dim() - 1))
         if isinstance(layer, nn.Linear):
-            found = [gradient.T @ self.inputs, gradient.sum(0)]
+            sums = [gradient.T @ self.inputs, gradient.sum(0)]
         else:
-            found = [_weight_gradient(layer, self.inputs, gradient), gradient.sum((0, 2, 3))]
-        return found if layer.bias is not None else found[:1]
+            sums = [_weight_gradient(layer, self.inputs, gradient), gradient.sum((0, 2, 3))]
+        return sums if layer.bias is not None else sums[:1]
 
 
 def clipped_sum(network: nn.Module, images: Tensor, loss: Loss, *, clip: float) -> list[Tensor]:
@@ -88,14 +90,14 @@ def clipped_sum(network: nn.Module, images: Tensor, loss: Loss, *, clip: float) 
     return [part for use in uses for part in use.scaled_sum(factors)]
 
 
-def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_Use]:
+def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_LayerPass]:
     """Run the network and record each layer's input and output gradient, without computing weight gradients."""
     seen: list[tuple[nn.Module, Tensor, Tensor]] = []
 
-    def note(layer: nn.Module, got: tuple[Tensor, ...], gave: Tensor) -> None:
-        seen.append((layer, got[0].detach(), gave))
+    def note(layer: nn.Module, inputs: tuple[Tensor, ...], output: Tensor) -> None:
+        seen.append((layer, inputs[0].detach(), output))
 
-    layers = [layer for layer in network.modules() if _is_known(layer)]
+    layers = [layer for layer in network.modules() if _is_supported(layer)]
     hooks = [layer.register_forward_hook(note) for layer in layers]
     try:
         total = loss(network(images))
@@ -103,21 +105,21 @@ def _run(network: nn.Module, images: Tensor, loss: Loss) -> list[_Use]:
         for hook in hooks:
             hook.remove()
     of_layers = [id(weight) for layer, _, _ in seen for weight in layer.parameters()]
-    flat = all(got.dim() == 2 for layer, got, _ in seen if isinstance(layer, nn.Linear))
+    flat = all(inputs.dim() == 2 for layer, inputs, _ in seen if isinstance(layer, nn.Linear))
     if not flat or of_layers != [id(weight) for weight in network.parameters()]:
         raise ConfigError(
             f"{type(network).__name__} cannot be trained privately: it may only have convolutions and linear "
             "layers that run once, in the order of their parameters"
         )
-    gradients = torch.autograd.grad(total, [gave for _, _, gave in seen])
+    gradients = torch.autograd.grad(total, [output for _, _, output in seen])
     return [
-        _Use(layer=layer, inputs=got, gradient=gradient)
-        for (layer, got, _), gradient in zip(seen, gradients, strict=True)
+        _LayerPass(layer=layer, inputs=inputs, gradient=gradient)
+        for (layer, inputs, _), gradient in zip(seen, gradients, strict=True)
         if isinstance(layer, nn.Conv2d | nn.Linear)
     ]
 
 
-def _is_known(layer: nn.Module) -> bool:
+def _is_supported(layer: nn.Module) -> bool:
     if isinstance(layer, nn.Conv2d):
         return layer.groups == 1 and layer.padding_mode == "zeros" and not isinstance(layer.padding, str)
     return isinstance(layer, nn.Linear)
@@ -131,10 +133,10 @@ def _weight_gradient(layer: nn.Conv2d, inputs: Tensor, gradient: Tensor) -> Tens
         # channels, oneDNN writes past a buffer: the sum is wrong, or the process crashes or hangs (oneDNN
         # issue 6035; torch 2.14 has it).
         inputs, stride = inputs[..., :: stride[0], :: stride[1]], (1, 1)
-    found: Tensor = conv2d_weight(  # type: ignore[no-untyped-call]
+    result: Tensor = conv2d_weight(  # type: ignore[no-untyped-call]
         inputs, layer.weight.shape, gradient, stride, padding, layer.dilation
     )
-    return found
+    return result
 
 
 def _padding(layer: nn.Conv2d) -> tuple[int, ...]:

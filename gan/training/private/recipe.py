@@ -38,19 +38,19 @@ def private_recipe(config: TrainingConfig) -> TrainingConfig:
 
 def changes(before: TrainingConfig) -> tuple[str, ...]:
     """Return a sentence for the user about each change that `private_recipe` makes to a configuration."""
-    found = []
+    notes = []
     if before.loss.kind is not LossKind.BCE and not before.adapt:
-        found.append(
+        notes.append(
             "loss: relativistic pairing shows the generator scores of real images; "
             "non-saturating cross-entropy without smoothed labels instead"
         )
     if before.loss.penalised and not before.adapt:
-        found.append("R1 and R2 are off: they differentiate twice, which gradients per record do not allow")
+        notes.append("R1 and R2 are off: they differentiate twice, which gradients per record do not allow")
     if before.bf16:
-        found.append(
+        notes.append(
             "float32 instead of bfloat16: clipping bounds what is computed, so it is computed exactly"
         )
-    return tuple(found)
+    return tuple(notes)
 
 
 def check_recipe(config: TrainingConfig) -> None:
