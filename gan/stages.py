@@ -109,7 +109,7 @@ def extend(stages: Sequence[StageRecord], *added: StageRecord) -> tuple[StageRec
     result = (*stages, *added)
     known: set[str] = set()
     for record in result:
-        _check(record.label not in known, "duplicate label", record.label)
+        _check(record.label not in known, "label already taken", record.label)
         for reference in record.inputs:
             _check(is_statement_id(reference) or reference in known, "input", reference)
         known.add(record.label)

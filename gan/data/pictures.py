@@ -76,10 +76,10 @@ def decode_image(name: str, data: bytes, resolution: int | None) -> Pixels:
             with open_picture(data) as image:
                 colour = _decode(name, image, resolution)
     except PictureUnreadable as error:
-        reason = "it is not an image" if error.code == "image-format" else error
+        reason = "it is not an image" if error.code == "image-format" else error.message
         raise DatasetError(
             f"{name} cannot be decoded: {reason}",
-            hint="install it, or save the file as JPEG"
+            hint="or save the file as JPEG"
             if error.code == "image-library"
             else "remove or repair this file",
         ) from error

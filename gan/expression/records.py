@@ -107,7 +107,9 @@ def read_table(path: Path, *, file_hashes: Sequence[bytes] | None = None) -> Exp
     lines = _lines(path)
     head = next(lines, {})
     if head.get("format") != FORMAT or head.get("classes") != list(CLASSES):
-        raise DatasetError(f"{path} is not a table of expressions in the format {FORMAT}")
+        raise DatasetError(
+            f"{path} is not a table of expressions in the format {FORMAT}, with classes {', '.join(CLASSES)}"
+        )
     images = tuple(_image(path, number, line) for number, line in enumerate(lines, start=2))
     if head.get("count") != len(images):
         raise DatasetError(f"{path} has {len(images)} images, but its header says {head.get('count')}")

@@ -85,8 +85,8 @@ class ExpressionTrainer:
         shapes = [member.config for member in parent.module.members]
         if shapes != [self.config.classifier]:
             raise CheckpointError(
-                f"cannot start from {parent.path}: it is not a single network of the preset "
-                f"{self.config.preset}"
+                f"cannot start from {parent.path}: it has {len(shapes)} network(s) of preset "
+                f"{parent.config.preset}, but the run needs one network of preset {self.config.preset}"
             )
         for module in (self.network, self.average.module):
             module.load_state_dict(parent.module.state_dict())

@@ -123,7 +123,7 @@ def _frechet(common: _Comparison, rounds: int) -> Measure:
         else None
     )
     least = min(len(left), len(right))
-    stamps = [f"biased upwards: {least} images, at least {FID_LEAST} are needed"] if least < FID_LEAST else []
+    stamps = [f"biased upwards: {least} images, {FID_LEAST} are the least"] if least < FID_LEAST else []
     if least <= left.shape[1]:
         stamps.append(f"covariance of {left.shape[1]} values from {least} images")
     network = common.network

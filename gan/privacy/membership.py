@@ -137,7 +137,7 @@ def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image
 def _point(rate: float, true_rate: float, interval: Floats, count: int) -> OperatingPoint:
     allowed = int(count * rate)
     if allowed < 1:
-        note = f"not measurable: needs {round(1 / rate):,} non-members, has {count:,}"
+        note = f"not measurable: needs {round(1 / rate):,} non-members, got {count:,}"
         return OperatingPoint(
             false_positive_rate=rate, true_positive_rate=None, low=None, high=None, note=note
         )

@@ -215,7 +215,7 @@ def _discriminator(folder: Path, loaded: LoadedGenerator) -> tuple[torch.nn.Modu
         return None, ("discriminator: no training state in the run folder",)
     state = load_state(newest)
     if int(str(state["step"])) * loaded.config.batch != loaded.images_seen:
-        return None, ("discriminator: the training state is from another step than the generator",)
+        return None, ("discriminator: the training state is of another step than the generator",)
     module = make_discriminator(loaded.config.discriminator)
     module.load_state_dict(state_tensors(state, "discriminator"))
     return module, ()

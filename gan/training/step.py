@@ -263,7 +263,8 @@ class Trainer:
         broken = [f"{name}={value}" for name, value in values.items() if not abs(value) <= MOMENT_MAX]
         if broken:
             raise TrainingDivergedError(
-                f"training diverged at image {self.images_seen}: {', '.join(broken)}",
+                f"training diverged at image {self.images_seen}: {', '.join(broken)}, "
+                f"but losses must be finite and at most {MOMENT_MAX:g}",
                 hint="resume from the last checkpoint with a lower learning rate",
             )
         for total in self._sums.values():

@@ -201,7 +201,7 @@ def test_bad_data_sets_end_in_one_clear_line(tmp_path: Path, kind: str) -> None:
 
 def test_a_file_that_is_no_image_is_named_and_nothing_of_python(tmp_path: Path) -> None:
     (tmp_path / "empty.png").write_bytes(b"")
-    with pytest.raises(DatasetError, match=r"empty\.png cannot be decoded: got nothing that is an image"):
+    with pytest.raises(DatasetError, match=r"empty\.png cannot be decoded: it is not an image"):
         open_dataset(tmp_path, resolution=16)
 
 
@@ -226,7 +226,7 @@ def test_members_that_do_not_unpack_are_all_named(tmp_path):
 
 def test_reading_ends_at_the_first_picture_too_many(tmp_path, monkeypatch):
     monkeypatch.setattr("facechain.gan.data.intake.MAX_IMAGES", 2)
-    with pytest.raises(DatasetError, match=r"^too many images"):
+    with pytest.raises(DatasetError, match=r"^the data set has too many images"):
         open_dataset(write_folder(made_faces(people=3, per_person=2), tmp_path / "a"), resolution=16)
 
 

@@ -35,7 +35,7 @@ def test_a_folder_per_person_names_people_and_says_so(tmp_path: Path) -> None:
         pictures("lfw/Ann_Lee/Ann_Lee_0001.jpg", "lfw/Ann_Lee/Ann_Lee_0002.jpg", "lfw/Bo/Bo_0001.jpg"),
     )
     assert faces.identities == ("Ann_Lee", "Ann_Lee", "Bo")
-    assert faces.census.remarks == ["2 people, one for each folder (labels.csv would decide otherwise)"]
+    assert faces.census.remarks == ["2 people, one for each folder (labels.csv would override this)"]
 
 
 def test_folders_whose_files_are_numbered_anew_are_people(tmp_path: Path) -> None:
@@ -55,7 +55,10 @@ def test_folders_whose_files_are_numbered_anew_are_people(tmp_path: Path) -> Non
 def test_other_folders_are_no_people_and_that_is_told(names: tuple[str, ...], tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures(*names))
     assert set(faces.identities) == {""}
-    assert "no people are named: photographs of one person may lie on both sides" in faces.census.remarks[0]
+    assert (
+        "no people are named: photographs of one person may be both trained on and held out"
+        in faces.census.remarks[0]
+    )
 
 
 def test_a_table_of_people_decides_over_folders(tmp_path: Path) -> None:
@@ -89,7 +92,7 @@ def test_rows_that_disagree_about_a_picture_name_nobody(tmp_path: Path) -> None:
 def test_a_table_without_identities_is_named(tmp_path: Path) -> None:
     faces = opened(tmp_path, pictures("1.png") | {"labels.csv": "image;hair\n1.png;red\n"})
     assert faces.census.left_out == {"tables of other content": 1}
-    assert "expected columns file and identity, got 'image;hair'" in faces.census.remarks[0]
+    assert "needs the columns file and identity, but starts with 'image;hair'" in faces.census.remarks[0]
 
 
 @pytest.mark.parametrize("is_packed", [False, True])
@@ -116,7 +119,7 @@ def test_celebas_list_is_read_in_its_encoding_or_refused(tmp_path: Path) -> None
         "celeba_77",
         "celeba_78",
     )
-    with pytest.raises(DatasetError, match="line 2 cannot be read: expected text in UTF-8"):
+    with pytest.raises(DatasetError, match=r"line 2 cannot be read as UTF-8.*'text UTF-8'"):
         opened(tmp_path, {"identity_CelebA.txt": listed.encode("cp1252")})
 
 

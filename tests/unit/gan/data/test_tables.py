@@ -57,7 +57,7 @@ def test_a_code_page_is_not_guessed_and_its_line_is_named(tmp_path: Path) -> Non
     with pytest.raises(DatasetError) as caught:
         rows(stored(tmp_path, "file,identity\n0.png,Ann\n1.png,José\n".encode("cp1252")))
     told = caught.value.diagnostics()
-    assert r"labels.csv line 3 cannot be read: expected CSV in UTF-8, got 1.png,Jos\xe9" in told
+    assert r"labels.csv line 3 cannot be read as UTF-8: 1.png,Jos\xe9" in told
     assert "save it as 'CSV UTF-8'" in told
 
 
@@ -70,7 +70,7 @@ def test_other_tables_and_open_quotes_are_told_apart(tmp_path: Path) -> None:
 
 def test_a_table_over_the_limit_is_refused_unread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tables, "MAX_TABLE_BYTES", 20)
-    with pytest.raises(DatasetError, match="expected at most 20 bytes"):
+    with pytest.raises(DatasetError, match="the limit is 20 bytes"):
         rows(stored(tmp_path, TEXT.encode()))
 
 

@@ -49,7 +49,7 @@ def test_files_that_are_no_classifier_are_refused(classifier: LoadedClassifier, 
         with pytest.raises(CheckpointError, match="cannot read the expression classifier"):
             load_classifier(path)
     other = with_metadata(classifier.path, tmp_path / "a.safetensors", format="facechain-generator-1")
-    with pytest.raises(CheckpointError, match="no expression classifier"):
+    with pytest.raises(CheckpointError, match="not a facechain expression classifier"):
         load_classifier(other)
     classes = with_metadata(classifier.path, tmp_path / "b.safetensors", classes=["glad"])
     with pytest.raises(CheckpointError, match="was trained for other classes"):

@@ -181,7 +181,7 @@ def test_a_batch_is_annotated_and_the_annotation_checked(tmp_path: Path, express
     (batch / "expressions.jsonl").rename(other / "expressions.jsonl")
     assert "describes other images" in str(invoke("show", other).exception)
     (other / "manifest.json").write_text("{}")
-    assert "is no manifest" in str(invoke("show", other).exception)
+    assert "is not a valid manifest" in str(invoke("show", other).exception)
 
 
 def test_a_zipped_batch_counts_its_images_alone(tmp_path: Path, expression_run: Path) -> None:

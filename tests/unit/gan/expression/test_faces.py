@@ -76,27 +76,33 @@ def test_without_need_of_labels_none_are_looked_for(tmp_path: Path) -> None:
     "files, told",
     [
         ({"bored/a.png": grey_png(GREY)}, "bored/a.png has no known class"),
-        ({"a.png": grey_png(GREY)}, "a folder called angry, disgust"),
+        ({"a.png": grey_png(GREY)}, "one of the folders angry, disgust"),
         ({"happy/a.png": b"no image"}, "happy/a.png cannot be decoded"),
         ({"readme.txt": b"no faces"}, "no images in the data set"),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\nhappy/a.png,sad\n"},
-            "expected happy, its folder, got sad in labels.csv",
+            "happy by its folder, and sad in labels.csv",
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\nhappy/a.png,bored\n"},
-            "labels.csv line 2: class: expected one of angry",
+            "labels.csv line 2: the class 'bored' is not one of angry",
         ),
         (
             {"x/a.png": grey_png(GREY), "labels.csv": b"file,label,name\nx/a.png,3,sad\n"},
-            "got sad and 3",
+            "the class 'sad and 3'",
         ),
         (
             {"happy/a.png": grey_png(GREY), "labels.csv": b"file,identity\nhappy/a.png,x\n"},
-            "no table of expressions: expected columns file and name or label",
+            "not a table of expressions: it starts with 'file,identity'; it needs the columns file and name or label",
         ),
-        ({"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\n\xff\xfe,sad\n"}, "CSV in UTF-8"),
-        ({"happy/a.png": grey_png(GREY), "labels.csv": b'file,name\n"happy/a.png,sad\n'}, "CSV in UTF-8"),
+        (
+            {"happy/a.png": grey_png(GREY), "labels.csv": b"file,name\n\xff\xfe,sad\n"},
+            "line 2 cannot be read as",
+        ),
+        (
+            {"happy/a.png": grey_png(GREY), "labels.csv": b'file,name\n"happy/a.png,sad\n'},
+            "line 2 cannot be read as",
+        ),
     ],
 )
 def test_what_is_wrong_is_named(files: dict[str, bytes], told: str, tmp_path: Path) -> None:
@@ -202,7 +208,7 @@ def test_ferplus_votes_decide_about_the_faces_beside_them(tmp_path: Path) -> Non
     assert faces.names == tuple(f"fer2013.csv/00000{number}" for number in (0, 1, 4, 5, 6))
     assert faces.census.left_out == {"faces without one expression of the seven": 3}
     (tmp_path / "fer2013.csv").write_bytes(table(FER[:5]))
-    with pytest.raises(DatasetError, match="expected as many rows as votes, 8, got 4"):
+    with pytest.raises(DatasetError, match="there are 8 votes for 4 rows"):
         open_faces(tmp_path, resolution=SIDE)
 
 

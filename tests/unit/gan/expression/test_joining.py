@@ -65,16 +65,16 @@ def test_each_output_is_rounded_by_its_own_step():
 
 @pytest.mark.parametrize("steps", [{}, {"w.step": torch.ones(3)}])
 def test_whole_numbers_without_their_steps_are_refused(steps):
-    with pytest.raises(ProducerError, match="one for each output"):
+    with pytest.raises(ProducerError, match="lack their scales"):
         restored({"w": torch.ones(3, 3, dtype=torch.int8), **steps})
 
 
 def test_what_does_not_belong_together_is_not_joined(expression_run, expression_faces, tmp_path):
     refused = {
-        "at least 2, got 1": [],
-        "at most 8, got 9": [expression_run] * 8,
+        "at least 2 classifiers, not 1": [],
+        "at most 8 networks, not 9": [expression_run] * 8,
         "trained on other data": [untrained(tmp_path / "a", "11" * 32)],
-        "expected 24, got 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
+        "image sides of 24 and 26": [untrained(tmp_path / "b", expression_faces.digest, resolution=26)],
     }
     for told, others in refused.items():
         with pytest.raises(ConfigError, match=told):

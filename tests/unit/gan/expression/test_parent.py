@@ -36,8 +36,8 @@ def test_such_a_run_resumes_without_its_parent(expression_run, expression_faces,
 def test_a_parent_that_does_not_fit_is_refused(expression_run, expression_faces, cpu, tmp_path):
     fitting = {"config": TINY, "faces": expression_faces, "parent": expression_run}
     refused = {
-        "got 2 joined networks": {"parent": join_classifiers([expression_run] * 2, tmp_path / "two").path},
-        "preset other, got tiny": {
+        "it has 2 network": {"parent": join_classifiers([expression_run] * 2, tmp_path / "two").path},
+        "preset tiny, but the run needs one network of preset other": {
             "config": replace(TINY, preset="other", classifier=replace(TINY.classifier, stem=4))
         },
         "other data than this run": {"faces": replace(expression_faces, digest="11" * 32)},

@@ -46,9 +46,9 @@ def change(number: int, **values: object) -> Callable[[Lines], Lines]:
 @pytest.mark.parametrize(
     "spoil, told",
     [
-        (change(0, format="other"), "no table of expressions"),
+        (change(0, format="other"), "not a table of expressions"),
         (change(0, classes=["glad"]), "with classes angry, disgust"),
-        (change(0, count=4), "images: expected 4, got 3"),
+        (change(0, count=4), "has 3 images, but its header says 4"),
         (change(0, classifier_sha256="00"), "line 1: expected 64 lower-case hex digits"),
         (change(1, file_sha256="AB" * 32), "line 2: expected 64 lower-case hex digits"),
         (change(1, file=""), "line 2: expected the name of a file"),
@@ -59,10 +59,10 @@ def change(number: int, **values: object) -> Callable[[Lines], Lines]:
         (change(2, probabilities=[float("nan"), 1.0, 0, 0, 0, 0, 0]), "line 3: expected 7 probabilities"),
         (change(3, confidence=0.999), "line 4: expected"),
         (change(3, expression="bored"), "line 4: expected"),
-        (lambda lines: lines[:3], "images: expected 3, got 2"),
+        (lambda lines: lines[:3], "has 2 images, but its header says 3"),
         (lambda lines: [lines[0], lines[2], lines[1], lines[3]], "describes a different 00000001.png"),
-        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "describes other images: expected 3 images"),
-        (lambda _: [], "no table of expressions"),
+        (lambda lines: [lines[0] | {"count": 2}, *lines[1:3]], "describes other images: 2 instead of 3"),
+        (lambda _: [], "not a table of expressions"),
     ],
 )
 def test_a_spoilt_file_is_refused_by_line(spoil: Callable[[Lines], Lines], told: str, tmp_path: Path) -> None:

@@ -77,10 +77,10 @@ def test_calibration_error_is_zero_when_confidence_is_the_share_of_right_answers
 
 def test_nothing_to_compare_is_refused() -> None:
     table, labels = made_predictions(10)
-    with pytest.raises(DatasetError, match="labelled images"):
+    with pytest.raises(DatasetError, match="at least one image"):
         score(table[:0], labels[:0])
     labels[3] = -1
-    with pytest.raises(DatasetError, match="some unlabelled"):
+    with pytest.raises(DatasetError, match="a label for each"):
         score(table, labels)
 
 

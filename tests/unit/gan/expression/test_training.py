@@ -83,10 +83,10 @@ def test_the_end_of_a_run_may_be_moved_until_its_rate_falls(
     ExpressionTrainer(steeper, expression_faces, cpu).restore(trainer.state())
     for _ in range(2):
         trainer.run_step()
-    with pytest.raises(CheckpointError, match=r"end cannot change.*at most 154 images, got 160"):
+    with pytest.raises(CheckpointError, match=r"end cannot change.*after 154 images; the run is at 160"):
         ExpressionTrainer(longer, expression_faces, cpu).restore(trainer.state())
     other = dataclasses.replace(SHORT, seed=5)
-    with pytest.raises(CheckpointError, match=f"another configuration.*seed: was {SHORT.seed}, now 5;"):
+    with pytest.raises(CheckpointError, match=f"another configuration.*seed: was {SHORT.seed}, now 5\\);"):
         ExpressionTrainer(other, expression_faces, cpu).restore(trainer.state())
 
 
@@ -122,7 +122,7 @@ def test_data_that_cannot_be_trained_on_is_refused(
     chosen = expression_faces.of_usage("Training")
     with pytest.raises(DatasetError, match="no images for PublicTest"):
         start(tmp_path / "run", chosen, cpu)
-    with pytest.raises(DatasetError, match="smaller than a batch: expected 32, got 14"):
+    with pytest.raises(DatasetError, match="\\(14 images\\) is smaller than a batch of 32"):
         ExpressionTrainer(SHORT, expression_faces.of_usage("PublicTest"), cpu)
     unlabelled = dataclasses.replace(chosen, labels=np.full(len(chosen), -1))
     with pytest.raises(DatasetError, match="without a class"):
@@ -160,10 +160,10 @@ def test_a_configuration_survives_json(config: object) -> None:
 @pytest.mark.parametrize(
     "changes, told",
     [
-        ({"batch": 1}, "batch size: expected 2..4096, got 1"),
-        ({"total_images": 8}, "at least one batch of 32, got 8"),
+        ({"batch": 1}, "batch size must be from 2 to 4096, not 1"),
+        ({"total_images": 8}, "8 is less than one batch of 32"),
         ({"decay_share": 0.0}, "decay share"),
-        ({"small_crop": 23}, "side of the first views: expected 16..22, got 23"),
+        ({"small_crop": 23}, "small_crop must be from 16 to 22, not 23"),
     ],
 )
 def test_values_out_of_range_are_refused(changes: dict[str, float], told: str) -> None:
@@ -174,7 +174,7 @@ def test_values_out_of_range_are_refused(changes: dict[str, float], told: str) -
 @pytest.mark.parametrize(
     "changes, told",
     [
-        ({"crop": 25}, "crop <= resolution"),
+        ({"crop": 25}, r"crop \(25\) <= resolution"),
         ({"widths": ()}, "widths of the classifier"),
         ({"hidden": 4096}, "widths of the classifier"),
         ({"dropout": 1.0}, "dropout"),
@@ -251,5 +251,5 @@ def test_predictions_are_probabilities_and_do_not_depend_on_mirror_or_threads(
     assert torch.get_num_threads() == 2
     torch.set_num_threads(1)
     assert hashlib.sha256(again.tobytes()).digest() == hashlib.sha256(found.tobytes()).digest()
-    with pytest.raises(DatasetError, match=r"expected \(N, 24, 24\)"):
+    with pytest.raises(DatasetError, match=r"shape \(N, 24, 24\)"):
         predict(module, np.zeros((1, 48, 48), dtype=np.uint8), cpu)

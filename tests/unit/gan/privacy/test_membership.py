@@ -159,7 +159,7 @@ def test_who_calibrates_is_neither_a_member_nor_a_non_member() -> None:
     assert names[1] | names[2] == set(OTHERS.identities)
     assert 0.2 < len(names[1]) / len(names[1] | names[2]) < 0.5
     assert calibrate(OTHERS, heldout_share=0.5, images=10**6).references.names == CALIBRATION.references.names
-    with pytest.raises(PrivacyError, match=r"at least 10 to calibrate .* got [0-9] and"):
+    with pytest.raises(PrivacyError, match=r"calibrate an attack: [0-9] references .* at least 10 of each"):
         calibrate(choose_people(OTHERS, images=45), heldout_share=0.5, images=10)
 
 

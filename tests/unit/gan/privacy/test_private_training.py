@@ -148,7 +148,7 @@ def test_people_are_records_and_one_of_their_images_is_in_a_step(make: Make) -> 
     chosen = len(SECRET.sample(0, records=40, rate=TINY.batch / 40))
     assert len(trainer._real_batch(torch.Generator())) == chosen
     nameless = replace(FACES, identities=("", *FACES.identities[1:]))
-    with pytest.raises(PrivacyError, match="1 images without"):
+    with pytest.raises(PrivacyError, match="1 images have none"):
         records_of(nameless, PrivacyUnit.IDENTITY)
 
 
@@ -284,7 +284,7 @@ def test_what_cannot_be_private_is_refused(cpu: Device, make: Make, tmp_path: Pa
         )
     with pytest.raises(PrivacyError, match="too few records"):
         settle(replace(private(), batch=64), FACES)
-    with pytest.raises(PrivacyError, match="number of records"):
+    with pytest.raises(PrivacyError, match=r"must be below 1/\d+ for \d+ records"):
         settle(private(delta=1e-3), made_faces(people=1_000, per_person=1))
     with pytest.raises(PrivacyError, match="one step"):
         make(private(epsilon=0.1, noise_multiplier=0.5))

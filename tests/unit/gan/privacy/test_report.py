@@ -155,7 +155,7 @@ def test_what_is_missing_is_named(honest: Path, faces: FaceSet, cpu: Device, tmp
     with pytest.raises(PrivacyError, match="not the data"):
         report_on(folder, other, device=cpu, options=OPTIONS)
     (folder / "stage.json").unlink()
-    with pytest.raises(PrivacyError, match="nothing says"):
+    with pytest.raises(PrivacyError, match="does not record what"):
         report_on(folder, faces, device=cpu, options=OPTIONS)
 
 

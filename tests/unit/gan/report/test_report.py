@@ -134,18 +134,18 @@ def test_energy_follows_from_hours_and_the_assumed_power(everything: dict[str, P
 
 
 def test_folders_and_files_that_do_not_fit_are_refused(everything: dict[str, Path], tmp_path: Path) -> None:
-    with pytest.raises(ReportError, match="not a folder of run"):
+    with pytest.raises(ReportError, match="not a valid run folder"):
         gather(Sources(run=tmp_path))
     run = everything["run"]
     for text, said in (
         ("{", "damaged"),
         ("[]", "damaged"),
-        ('{"stages": [{}]}', "no receipt"),
-        ("{}", "no receipt"),
-        ('{"receipts": []}', "no receipt"),
-        ('{"receipts": [{"stages": []}, {"stages": []}]}', "no receipt"),
-        ('{"receipt": 3}', "no receipt"),
-        ('{"stages": [], "parts": [{"id": "ab"}]}', "no receipt"),
+        ('{"stages": [{}]}', "not a receipt"),
+        ("{}", "not a receipt"),
+        ('{"receipts": []}', "not a receipt"),
+        ('{"receipts": [{"stages": []}, {"stages": []}]}', "not a receipt"),
+        ('{"receipt": 3}', "not a receipt"),
+        ('{"stages": [], "parts": [{"id": "ab"}]}', "receipt is damaged"),
     ):
         (tmp_path / "bad.json").write_text(text)
         with pytest.raises(ReportError, match=said):
@@ -155,7 +155,7 @@ def test_folders_and_files_that_do_not_fit_are_refused(everything: dict[str, Pat
         Sources(run=run, evaluation=everything["batch"]),
         Sources(run=run, ablation=run),
     ):
-        with pytest.raises(ReportError, match="not a folder of"):
+        with pytest.raises(ReportError, match=r"not a valid \w+ folder"):
             gather(sources)
 
 
@@ -171,7 +171,7 @@ def test_what_another_generator_made_or_left_is_refused(
             gather(sources)
     shutil.copytree(everything["evaluation"], tmp_path / "mixed")
     (tmp_path / "mixed" / "stage.json").write_bytes((embedded / "stage.json").read_bytes())
-    with pytest.raises(ReportError, match=r"stage\.json is of another generator"):
+    with pytest.raises(ReportError, match=r"stage\.json belongs to another generator"):
         gather(Sources(run=everything["run"], evaluation=tmp_path / "mixed"))
 
 

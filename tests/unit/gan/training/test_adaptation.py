@@ -73,7 +73,7 @@ def test_settings_that_cannot_work_are_refused(cpu):
         PrivateAdaptingTrainer(weak, FACES, cpu, secret=None)
     with pytest.raises(PrivacyError, match="above the limit of 1000"):
         single_release_noise(epsilon=1e-4, delta=1e-9)
-    for changes, told in (({"matching_side": 0}, "32..512"), ({"flip": True}, "mirror")):
+    for changes, told in (({"matching_side": 0}, "from 32 to 512"), ({"flip": True}, "mirror")):
         with pytest.raises(ConfigError, match=told):
             replace(PLAIN, **changes)
     with pytest.raises(ConfigError, match="only in an adaptation"):

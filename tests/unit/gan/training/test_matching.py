@@ -79,9 +79,9 @@ def test_a_resumed_run_takes_the_same_steps(stopped_at, cpu, tmp_path):
 @pytest.mark.parametrize(
     "changes, told",
     [
-        ({"matching_side": 31}, "32..512"),
-        ({"matching_side": 513}, "32..512"),
-        ({"shift": 1}, "shift with"),
+        ({"matching_side": 31}, "from 32 to 512"),
+        ({"matching_side": 513}, "from 32 to 512"),
+        ({"shift": 1}, "shift must be 0 with"),
         ({"privacy": PrivacyConfig(unit=PrivacyUnit.IMAGE, epsilon=10)}, "without noise"),
     ],
 )
@@ -91,5 +91,5 @@ def test_what_does_not_go_with_matching_is_refused(changes, told):
 
 
 def test_three_faces_have_no_moments(cpu):
-    with pytest.raises(DatasetError, match="at least 4, got 3"):
+    with pytest.raises(DatasetError, match="3 of the 4 needed"):
         MatchingTrainer(replace(SMALL, batch=2), IMAGES[:3], cpu)

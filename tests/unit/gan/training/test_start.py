@@ -65,7 +65,7 @@ def test_several_generators_give_their_mean(cpu: Device, run_folder: Path, tmp_p
     (_, training) = read_stages(tmp_path / "c/stage.json")
     hashes = [sha256((folder / "generator.safetensors").read_bytes()) for folder in (run_folder, tmp_path)]
     assert dict(training.details)["start_parts"] == " ".join(found.hexdigest() for found in hashes)
-    with pytest.raises(ConfigError, match="no mean"):
+    with pytest.raises(ConfigError, match="cannot average"):
         open_start(str(run_folder), EMBEDDED)
 
 
@@ -111,7 +111,7 @@ def test_named_weights_that_are_missing_or_others_are_refused(
     cpu: Device, run_folder: Path, tmp_path: Path
 ) -> None:
     start = open_start(str(run_folder))
-    with pytest.raises(ConfigError, match="start_sha256 without weights"):
+    with pytest.raises(ConfigError, match="start_sha256 is set without weights"):
         TrainingRun(tmp_path / "run", config=from_weights(start), faces=FACES, device=cpu)
     with pytest.raises(ConfigError, match="start_sha256"):
         TrainingRun(tmp_path / "run", config=TINY, faces=FACES, device=cpu, start=start)

@@ -113,9 +113,10 @@ def test_resume_refuses_other_data_and_other_configuration(cpu: Device, tmp_path
     other = replace(TINY, seed=1, loss=replace(TINY.loss, penalty_interval=TINY.loss.penalty_interval + 1))
     with pytest.raises(CheckpointError, match="configuration") as caught:
         TrainingRun(tmp_path, config=other, faces=FACES, device=cpu, resume=True)
-    assert caught.value.got == (
-        f"loss.penalty_interval: was {TINY.loss.penalty_interval}, now {other.loss.penalty_interval}; "
-        f"seed: was {TINY.seed}, now 1"
+    assert caught.value.message == (
+        "the training state belongs to another configuration "
+        f"(loss.penalty_interval: was {TINY.loss.penalty_interval}, now {other.loss.penalty_interval}; "
+        f"seed: was {TINY.seed}, now 1)"
     )
 
 
