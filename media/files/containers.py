@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -23,6 +23,9 @@ from .archive import (
 from .formats import MAX_FILE_BYTES, format_of
 from .nesting import ADVICE, NestingBudget
 from .source import FILES_MAX, FolderSource, Source, ZipSource, check_count, unreadable
+
+Location = tuple[tuple[FolderSource | ZipSource, str], ...]
+"""The (source, name) of each archive that encloses a file, outermost first, followed by that of the file itself."""
 
 
 @contextmanager
@@ -48,15 +51,40 @@ def open_container(
         )
 
 
+def walk_container(
+    path: Path, *, on_open: Callable[[FolderSource | ZipSource], object], error: type[FileRejected]
+) -> Iterator[Location]:
+    """Yield the files of a folder or zip archive and of its nested archives, opening one archive at a time.
+
+    Each file can be read only until the next is requested. Links to files are followed, and archives are read
+    leniently (see `ZipSource`). `on_open` receives the root and each archive. The digests of data sets depend on
+    the order: folders are sorted by path components, and archives as in `list_members`.
+    """
+    with ExitStack() as stack:
+        opener = _ArchiveOpener(path, stack, error=error, lenient=True)
+        root = FolderSource(path, follow_links=True, error=error) if path.is_dir() else opener.open_root()
+        yield from opener.walk(root, (), on_open)
+
+
 class _ArchiveOpener:
     """Opens the nested archives below one path, within one `NestingBudget`. `stack` closes them."""
 
-    def __init__(self, root: Path, stack: ExitStack, *, keep_broken: bool, error: type[FileRejected]) -> None:
+    def __init__(
+        self,
+        root: Path,
+        stack: ExitStack,
+        *,
+        error: type[FileRejected],
+        keep_broken: bool = False,
+        lenient: bool = False,
+        budget: NestingBudget | None = None,
+    ) -> None:
+        self._lenient = lenient
         self._root = root
         self._stack = stack
         self._keep_broken = keep_broken
         self._error = error
-        self._budget = NestingBudget()
+        self._budget = budget or NestingBudget()
         # All nested archives are copied into one file, so neither memory nor descriptors grow with their
         # number.
         self._copies = stack.enter_context(SpooledTemporaryFile(NESTED_MEMORY_BYTES))  # noqa: SIM115
@@ -73,12 +101,41 @@ class _ArchiveOpener:
 
     def expand(self, source: FolderSource | ZipSource, depth: int = 0) -> Source:
         """Return a source in which nested archives appear as folders, or `source` itself if it has none."""
+        opened = {name: self._expand_member(source, name, depth) for name in self._archives_in(source, depth)}
+        if not opened:
+            return source
+        nested = NestedSource(source, opened)
+        check_count(self._root, len(nested.names), self._error)
+        return nested
+
+    def walk(
+        self,
+        source: FolderSource | ZipSource,
+        above: Location,
+        on_open: Callable[[FolderSource | ZipSource], object],
+    ) -> Iterator[Location]:
+        on_open(source)
+        archives = set(self._archives_in(source, len(above)))
+        names = list(source.names)
+        if isinstance(source, FolderSource):
+            names = sorted(set(names) - source.refused.keys(), key=lambda name: name.split("/"))
+        for name in names:
+            location = (*above, (source, name))
+            if name not in archives:
+                yield location
+                continue
+            with ExitStack() as stack:
+                opener = _ArchiveOpener(
+                    self._root, stack, error=self._error, lenient=True, budget=self._budget
+                )
+                yield from opener.walk(opener.open_member(source, name), location, on_open)
+
+    def _archives_in(self, source: FolderSource | ZipSource, depth: int) -> list[str]:
+        """Return the names of the archives in a source, after checking them against the limits."""
         names = [
             name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
         ]
-        if not names:
-            return source
-        if depth == MAX_NESTING:
+        if names and depth == MAX_NESTING:
             raise self._error(
                 f"{source.describe(names[0])} is nested in more than {MAX_NESTING} archives", advice=ADVICE
             )
@@ -87,35 +144,37 @@ class _ArchiveOpener:
                 self._budget.reserve(map(source.size_of, names))
             except ArchiveUnreadable as cause:
                 raise self._refusal(str(self._root), cause) from cause
-        nested = NestedSource(source, {name: self._expand_member(source, name, depth) for name in names})
-        check_count(self._root, len(nested.names), self._error)
-        return nested
+        return names
 
     def _expand_member(
         self, source: FolderSource | ZipSource, name: str, depth: int
     ) -> Source | FileRejected:
-        what = Path(source.describe(name))
         try:
-            if isinstance(source, ZipSource):
-                inner = self._open_inner(what, source, name)
-            else:
-                inner = self._open_outer(what, self._stack.enter_context(source.open(name)))
-        except ArchiveUnreadable as cause:
-            refusal = self._refusal(str(what), cause)
-            if cause.code == "archive-bomb" or not self._keep_broken:
-                raise refusal from cause
-            return refusal
+            inner = self.open_member(source, name)
         except FileRejected as refusal:
-            if not self._keep_broken:
+            is_bomb = (
+                isinstance(refusal.__cause__, ArchiveUnreadable) and refusal.__cause__.code == "archive-bomb"
+            )
+            if is_bomb or not self._keep_broken:
                 raise
             return refusal
         return self.expand(inner, depth + 1)
+
+    def open_member(self, source: FolderSource | ZipSource, name: str) -> ZipSource:
+        """Open one of a source's files as an archive."""
+        what = Path(source.describe(name))
+        try:
+            if isinstance(source, ZipSource):
+                return self._open_inner(what, source, name)
+            return self._open_outer(what, self._stack.enter_context(source.open(name)))
+        except ArchiveUnreadable as cause:
+            raise self._refusal(str(what), cause) from cause
 
     def _open_outer(self, what: Path, file: IO[bytes]) -> ZipSource:
         size = file.seek(0, os.SEEK_END)
         self._budget.add_outer(size)
         archive = self._stack.enter_context(open_zip(file, max_members=FILES_MAX))
-        return ZipSource(what, archive, size_bytes=size, error=self._error)
+        return ZipSource(what, archive, size_bytes=size, lenient=self._lenient, error=self._error)
 
     def _open_inner(self, what: Path, source: ZipSource, name: str) -> ZipSource:
         """Copy a nested archive out of its parent and open it, since a compressed stream is not seekable."""
@@ -130,7 +189,11 @@ class _ArchiveOpener:
             shutil.copyfileobj(file, copy)
         archive = self._budget.open_inner(cast("IO[bytes]", copy), max_members=FILES_MAX)
         return ZipSource(
-            what, self._stack.enter_context(archive), size_bytes=copy.size_bytes, error=self._error
+            what,
+            self._stack.enter_context(archive),
+            size_bytes=copy.size_bytes,
+            lenient=self._lenient,
+            error=self._error,
         )
 
     def _refusal(self, what: str, cause: ArchiveUnreadable) -> FileRejected:

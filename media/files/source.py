@@ -168,9 +168,17 @@ class ZipSource:
         archive: zipfile.ZipFile,
         *,
         size_bytes: int | None = None,
+        lenient: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List and check the members. Pass the archive's `size_bytes` if `path` is only a name for messages."""
+        """List and check the members. Pass the archive's `size_bytes` if `path` is only a name for messages.
+
+        With `lenient`, every member that `zipfile` can read is accepted, whatever its name, type or compression.
+        A repeated name gets a number and a NUL as a prefix, which `path_of` removes.
+        """
+        self._lenient = lenient
+        self.litter_count = 0
+        """Number of members that are hidden or system files, or are in such a folder."""
         self._path = path
         self._error = error
         self._size_bytes = path.stat().st_size if size_bytes is None else size_bytes
@@ -178,15 +186,17 @@ class ZipSource:
         self._members: dict[str, zipfile.ZipInfo] = {}
         litter: set[str] = set()
         for name, member in list_members(archive):
-            if not name:
+            if not (name or lenient):
                 raise self._error(f"{path} has a member without a name", advice="pack the archive again")
             if is_litter(name.rstrip("/")):
                 litter.add(litter_of(name.rstrip("/")))
+                self.litter_count += not name.endswith("/")
                 continue
             if name.endswith("/"):
                 continue
-            self._check(member, name)
-            self._members[name] = member
+            if not lenient:
+                self._check(member, name)
+            self._members[f"{len(self._members)}\0{name}" if name in self._members else name] = member
             check_count(path, len(self._members), error)
         self.names = tuple(self._members)
         self.litter = tuple(sorted(litter))
@@ -218,6 +228,14 @@ class ZipSource:
         with self.open(name) as file:
             return file.read(HEAD_BYTES)
 
+    def path_of(self, name: str) -> str:
+        """Return a member's path, without the prefix of a repeated name."""
+        return name.rpartition("\0")[2]
+
+    def stored_name(self, name: str) -> str:
+        """Return a member's name as `zipfile` decodes it, without corrections."""
+        return self._members[name].filename
+
     def size_of(self, name: str) -> int:
         """Return a member's declared uncompressed size. `zipfile` never returns more than that."""
         return self._members[name].file_size
@@ -225,7 +243,7 @@ class ZipSource:
     @contextmanager
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Open a member for streaming decompression. Raise FileRejected if it is damaged or a link."""
-        if stat.S_ISLNK(self._members[name].external_attr >> 16):
+        if not self._lenient and stat.S_ISLNK(self._members[name].external_attr >> 16):
             raise _link_error(self.describe(name), self._error)
         try:
             with open_member(self._archive, self._members[name]) as file:
@@ -236,7 +254,7 @@ class ZipSource:
             ) from error
 
     def describe(self, name: str) -> str:
-        return f"{self._path}/{name[:NAME_SHOWN_MAX]}"
+        return f"{self._path}/{self.path_of(name)[:NAME_SHOWN_MAX]}"
 
 
 class SubSource:
