@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from facechain.gan.data import files
 from facechain.gan.data.census import Census
 from facechain.gan.data.files import list_files
 from facechain.gan.errors import DatasetError
+from facechain.media.files import containers, source
 
 
 def listed(root: Path) -> tuple[list[str], Census]:
@@ -73,24 +73,25 @@ def test_a_damaged_member_is_named_also_in_an_archive_inside(tmp_path: Path) -> 
         archive.write(inner, "deep/inner.zip")
     for root, name in ((inner, "a/1.png"), (tmp_path / "outer.zip", "deep/inner.zip/a/1.png")):
         (file,) = list_files(root, Census())
-        with pytest.raises(DatasetError, match=f"^{name} is damaged"):
-            next(list_files(root, Census())).read()
+        with pytest.raises(DatasetError, match=f"{name}.*Bad CRC"):
+            [each.read() for each in list_files(root, Census())]
         assert file.path == name
 
 
 def test_too_many_files_are_refused_before_they_are_listed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(files, "MAX_FILES", 2)
+    monkeypatch.setattr(containers, "FILES_MAX", 2)
+    monkeypatch.setattr(source, "FILES_MAX", 2)
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         for number in range(3):
             archive.writestr(f"{number}.png", b"x")
     monkeypatch.setattr(zipfile, "ZipFile", None)
-    with pytest.raises(DatasetError, match=r"a\.zip has too many files: expected at most 2, got 3"):
+    with pytest.raises(DatasetError, match=r"a\.zip.* 2 files"):
         listed(tmp_path / "a.zip")
     for number in range(3):
         (tmp_path / f"{number}.png").write_bytes(b"x")
-    with pytest.raises(DatasetError, match="too many files"):
+    with pytest.raises(DatasetError, match=" 2 files"):
         listed(tmp_path)
 
 
@@ -101,7 +102,7 @@ def test_a_folder_that_cannot_be_read_is_no_empty_one(
         raise PermissionError(13, "Permission denied", str(path))
 
     monkeypatch.setattr(os, "scandir", scandir)
-    with pytest.raises(DatasetError, match=r"folder cannot be read.*Permission denied"):
+    with pytest.raises(DatasetError, match=f"{tmp_path.name}.*Permission denied"):
         listed(tmp_path)
 
 
@@ -126,5 +127,39 @@ def test_a_damaged_member_is_named_however_it_was_packed(method, tmp_path):
         archive.writestr("a.png", bytes(range(256)))
     data = (tmp_path / "a.zip").read_bytes()
     (tmp_path / "a.zip").write_bytes(data[:44] + b"\xff" * 40 + data[84:])
-    with pytest.raises(DatasetError, match=r"a\.png is damaged"):
+    with pytest.raises(DatasetError, match=r"a\.zip/a\.png.*again"):
         [file.read() for file in list_files(tmp_path / "a.zip", Census())]
+
+
+def test_the_order_and_names_on_which_digests_depend(tmp_path):
+    for name in ("a.png", "a/b.png", "a-b/c.png", "B.png"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_bytes(b"x")
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        for name in ("d\\e.png", "d/f.png", "d.png"):
+            archive.writestr(name, b"x")
+    assert [file.name for file in list_files(tmp_path, Census())] == [
+        *("B.png", "a/b.png", "a-b/c.png", "a.png"),
+        *("a.zip/d.png", "a.zip/d/f.png", "a.zip/d\\e.png"),
+    ]
+
+
+def test_members_that_a_batch_may_not_have_are_read(tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.zip", "w", zipfile.ZIP_BZIP2) as archive:
+        archive.writestr("../a.png", b"1")
+        archive.writestr("b.png", b"2")
+        with pytest.warns(UserWarning, match="Duplicate name"):
+            archive.writestr("b.png", b"3")
+    read = [(file.path, file.read()) for file in list_files(tmp_path / "a.zip", Census())]
+    assert read == [("../a.png", b"1"), ("b.png", b"2"), ("b.png", b"3")]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="counts descriptors in /proc")
+def test_one_archive_of_a_folder_is_open_at_a_time(tmp_path):
+    for number in range(20):
+        with zipfile.ZipFile(tmp_path / f"{number}.zip", "w") as archive:
+            archive.writestr("a.png", b"x")
+    before = len(list(Path("/proc/self/fd").iterdir()))
+    assert (
+        max(len(list(Path("/proc/self/fd").iterdir())) for _ in list_files(tmp_path, Census())) < before + 5
+    )
