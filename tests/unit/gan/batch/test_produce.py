@@ -260,7 +260,7 @@ def test_watermarks_lead_to_the_records(cpu, tmp_path):
 
 
 def test_small_images_carry_no_watermark_and_nothing_is_rendered(run_folder, cpu, tmp_path):
-    with pytest.raises(MarkError, match="got 16 x 16"):
+    with pytest.raises(MarkError, match="it is 16 x 16"):
         make(run_folder, tmp_path / "batch", cpu, watermarks=OWN)
 
 

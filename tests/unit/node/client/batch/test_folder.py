@@ -408,11 +408,11 @@ def test_names_that_lead_out_of_an_archive_and_links_are_refused(tmp_path: Path)
     link.external_attr = 0o120777 << 16
     with zipfile.ZipFile(tmp_path / "link.zip", "w") as archive:
         archive.writestr(link, "/etc/passwd")
-    with pytest.raises(BatchRejected, match="a link"):
+    with pytest.raises(BatchRejected, match="is a symbolic link"):
         read_batch(tmp_path / "link.zip")
     (tmp_path / "folder").mkdir()
     (tmp_path / "folder" / "x.png").symlink_to("/etc/passwd")
-    with pytest.raises(BatchRejected, match="a link"):
+    with pytest.raises(BatchRejected, match="is a symbolic link"):
         read_batch(tmp_path / "folder")
 
 
@@ -446,7 +446,9 @@ def test_damaged_captions_and_archives_are_named_together_and_can_be_skipped(tmp
             archive.writestr(name, b"PK")
         archive.getinfo("caption.txt").CRC ^= 1
         archive.getinfo("huge.zip").file_size = 2**33
-    with pytest.raises(BatchRejected, match=r"caption.*CRC.*cut.*a zip archive.*huge.*at most 4294967296"):
+    with pytest.raises(
+        BatchRejected, match=r"caption.*CRC.*cut.*not a zip file.*huge.*more than 4,294,967,296"
+    ):
         read_batch(path)
     batch = read_batch(path, skip_damaged=True)
     assert batch.omitted == tuple(f"{path}/{name}" for name in ("caption.txt", "cut.zip", "huge.zip"))
@@ -489,5 +491,5 @@ def test_an_archive_that_is_packed_otherwise_is_refused_with_a_way_out(tmp_path:
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         archive.writestr("0.png", make_png(1))
         archive.getinfo("0.png").compress_type = 9  # deflate64, by which Explorer packs large archives
-    with pytest.raises(BatchRejected, match=r"0\.png: .* another method than deflate; unpack the archive"):
+    with pytest.raises(BatchRejected, match=r"0\.png .* another method than deflate; unpack the archive"):
         read_batch(tmp_path / "a.zip")
