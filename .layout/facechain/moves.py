@@ -477,6 +477,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "IMAGE_CODE": "media.marks.iscc_units:IMAGE_CODE",
         "UNIT_HEAD_BYTES": "media.marks.iscc_units:UNIT_HEAD_BYTES",
     },
+    "node.client.submitting.outbox": {"file_lock": "media.files.locks:file_lock"},
     "node.pictures.hashed_files": {"NEW_FILE": "media.files.temporary:NEW_FILE"},
 }
 """Single names that a module no longer defines, by the module's present path or its path in `PARTED`.

@@ -10,7 +10,6 @@ library would be one more dependency for validators.
 
 from __future__ import annotations
 
-import fcntl
 import ipaddress
 import json
 import os
@@ -23,6 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Self
 
+from ...media.files.locks import FOLDER_FLAGS, acquire
 from ..errors import CheckFailedError, RefusedError, UsageError
 
 PROGRAMS: Final[Mapping[str, str]] = {
@@ -231,12 +231,8 @@ def numbers_in_use() -> list[int]:
 @contextmanager
 def only_one_at_work() -> Iterator[None]:
     """Hold a machine-wide lock for creating and removing LANs. It is released if the process dies."""
-    descriptor = os.open(NAMED.parent, os.O_RDONLY | os.O_DIRECTORY)  # ip(8) locks NAMED itself
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX)
+    with acquire(NAMED.parent, FOLDER_FLAGS, wait=True):  # ip(8) locks NAMED itself
         yield
-    finally:
-        os.close(descriptor)
 
 
 def _names() -> list[str]:

@@ -5,9 +5,7 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
@@ -15,6 +13,7 @@ from pathlib import Path
 from types import MappingProxyType, NoneType
 from typing import Any, Final, Self
 
+from ...media.files.locks import FOLDER_FLAGS, acquire
 from ...media.files.writing import Durability, write_file
 from ...node.settings.data_dir import DataDir
 from ..errors import NotFoundError, UsageError
@@ -211,16 +210,15 @@ class FolderLock:
             yield
             return
         try:
-            descriptor = os.open(self._root, os.O_RDONLY | os.O_DIRECTORY)
+            held = acquire(self._root, FOLDER_FLAGS, wait=True)
         except (FileNotFoundError, NotADirectoryError):
             raise _no_network(self._root) from None
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
             self._depth += 1
             yield
         finally:
             self._depth = 0
-            os.close(descriptor)
+            held.close()
 
 
 def node_names(count: int) -> tuple[str, ...]:

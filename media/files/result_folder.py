@@ -6,7 +6,6 @@ same image. If it did, the image counts as finished, so a command can be repeate
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -16,6 +15,7 @@ from typing import Final
 from ..errors import TargetExistsError
 from .finder import FoundImage
 from .formats import MAX_FILE_BYTES
+from .locks import FOLDER_FLAGS, acquire
 from .source import read_path
 from .writing import Durability, write_file
 
@@ -35,17 +35,14 @@ class ResultFolder:
     def locked(self, *, wait: bool = True) -> Iterator[None]:
         """Create the folder and lock it against other processes. Without `wait`, a busy folder is an error."""
         self.path.mkdir(parents=True, exist_ok=True)
-        descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-            except BlockingIOError:
-                raise TargetExistsError(
-                    f"another process is writing to {self.path}", hint="wait for it, or choose another --out"
-                ) from None
+            held = acquire(self.path, FOLDER_FLAGS, wait=wait)
+        except BlockingIOError:
+            raise TargetExistsError(
+                f"another process is writing to {self.path}", hint="wait for it, or choose another --out"
+            ) from None
+        with held:
             yield
-        finally:
-            os.close(descriptor)
 
     def has(self, name: str) -> bool:
         """Return whether a name is taken, even by a broken link."""

@@ -8,7 +8,6 @@ process creates its first one in a folder, it removes the unlocked ones there.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
 import secrets
@@ -19,6 +18,8 @@ from contextlib import contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import Final
+
+from .locks import lock
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"
@@ -36,7 +37,7 @@ def temporary_file(parent: str, *, mode: int = 0o600) -> Iterator[tuple[str, int
         descriptor = os.open(path, NEW_FILE, mode)
         try:
             with suppress(OSError):  # on file systems without locks, the cleanup removes nothing either
-                fcntl.flock(descriptor, fcntl.LOCK_EX)
+                lock(descriptor, wait=True)
             if os.path.lexists(path):  # another process may have removed it before it was locked
                 yield path, descriptor
                 return
@@ -79,7 +80,7 @@ def _remove_unless_held(path: str) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
         if os.fstat(descriptor).st_uid == os.geteuid():
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock(descriptor, wait=False)
             shutil.rmtree(path + _FOLDER_SUFFIX, ignore_errors=True)
             os.unlink(path)
     finally:

@@ -6,7 +6,6 @@ is therefore signalled only if it really has the lock file open.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import select
@@ -16,6 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from ...media.files import locks
 from ..settings.data_dir import DataDir
 from ..store.lock import LOCK_NAME
 from .damage import MaintenanceRefused
@@ -85,10 +85,10 @@ def _lock_file(store: Path) -> Iterator[int | None]:
 
 def _is_free(descriptor: int) -> bool:
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        locks.lock(descriptor, wait=False, shared=True)
     except OSError:
         return False
-    fcntl.flock(descriptor, fcntl.LOCK_UN)
+    locks.unlock(descriptor)
     return True
 
 

@@ -6,13 +6,13 @@ The lock is released however the process ends, and forked children do not keep i
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import weakref
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
+from ...media.files import locks
 from .errors import StoreError, StoreLocked
 
 LOCK_NAME: Final = "instance.lock"
@@ -33,11 +33,11 @@ class InstanceLock:
         """Take the lock of `folder` without waiting; StoreLocked names the process that has it."""
         path = folder / LOCK_NAME
         try:
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            descriptor = os.open(path, locks.FILE_FLAGS, 0o600)
         except OSError as error:
             raise StoreError(f"cannot write the lock file {path}: {error.strerror}") from error
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            locks.lock(descriptor, wait=False)
         except OSError as error:
             holder = _holder(descriptor)
             os.close(descriptor)

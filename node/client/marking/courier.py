@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from ....consensus.base.hashing import sha256
 from ....consensus.publication import Publication
+from ....media.files.locks import file_lock
 from ..base.answers import Receipt
 from ..base.errors import ClientError, NotFoundError, RefusedError
 from ..base.http import NodeBusy
 from ..base.threads import in_thread
 from ..batch.stages import MODEL_LABEL, mark_unpublished, model_stage
 from ..submitting.authoring import Author
-from ..submitting.outbox import Draft, Group, Outbox, file_lock
+from ..submitting.outbox import Draft, Group, Outbox
 from ..submitting.sequence import Submitter
 
 if TYPE_CHECKING:

@@ -24,11 +24,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
 from ....consensus.publication import Publication
+from ....media.files.locks import file_lock
 from ....media.files.writing import sync_folder
 from ....media.marks.model import Model
 from ....media.watermark_code import NUMBERS
 from ..base.errors import CheckFailedError, RefusedError
-from ..submitting.outbox import FOLDER, PRIVATE_MODE, file_lock
+from ..submitting.outbox import FOLDER, PRIVATE_MODE
 
 if TYPE_CHECKING:
     from ....consensus.records import Record

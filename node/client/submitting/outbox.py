@@ -14,9 +14,7 @@ continues from here.
 
 from __future__ import annotations
 
-import fcntl
 import json
-import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, fields
@@ -25,6 +23,7 @@ from types import MappingProxyType, NoneType
 from typing import TYPE_CHECKING, Any, Final
 
 from ....consensus.publication import Publication
+from ....media.files.locks import file_lock
 from ....media.files.temporary import temporary_folder
 from ....media.files.writing import Durability, sync_folder, write_file
 from ..base.errors import CheckFailedError, RefusedError
@@ -323,20 +322,6 @@ class Group:
                     f"another process is working on batch {self.path.name}", advice="wait for it to finish"
                 ) from error
             yield
-
-
-@contextmanager
-def file_lock(path: Path, *, wait: bool = False) -> Iterator[None]:
-    """Hold an exclusive `flock` on a file. Without `wait`, raise BlockingIOError if it is already held."""
-    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-        try:
-            yield
-        finally:
-            fcntl.flock(descriptor, fcntl.LOCK_UN)  # otherwise a child forked meanwhile would keep the lock
-    finally:
-        os.close(descriptor)
 
 
 def write_durably(path: Path, content: bytes) -> None:

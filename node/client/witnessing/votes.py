@@ -8,7 +8,6 @@ contradict it. An incomplete last line was never signed and is discarded.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, Self
 
+from ....media.files.locks import lock
 from ....media.files.writing import sync_folder
 from ..base.answers import AnswerError, Fields
 from ..base.errors import CheckFailedError
@@ -119,7 +119,7 @@ class VoteFile:
         """Lock the file against other processes, waiting if necessary, and yield its votes."""
         self.path.parent.mkdir(mode=PRIVATE_MODE, parents=True, exist_ok=True)
         with self.path.open("a+b") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
+            lock(file.fileno(), wait=True)
             sync_folder(self.path.parent)
             file.seek(0)
             yield Votes(file, str(self.path))

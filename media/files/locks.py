@@ -1,0 +1,44 @@
+"""Locks files and folders against other processes, with `flock`.
+
+A lock lasts until its last descriptor is closed. The kernel therefore releases it however the process ends,
+and a forked child keeps it alive. Without `wait`, every function raises BlockingIOError if the lock is taken.
+"""
+
+import fcntl
+import os
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Final
+
+FOLDER_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY
+FILE_FLAGS: Final = os.O_RDWR | os.O_CREAT
+
+
+def lock(descriptor: int, *, wait: bool, shared: bool = False) -> None:
+    fcntl.flock(descriptor, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | (0 if wait else fcntl.LOCK_NB))
+
+
+def unlock(descriptor: int) -> None:
+    fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+def acquire(path: Path, flags: int, *, wait: bool, mode: int = 0o600, forks_keep: bool = True) -> ExitStack:
+    """Open `path` and lock it exclusively at once. Leaving the returned context closes it.
+
+    With `forks_keep`, a child that was forked meanwhile goes on holding the lock after that.
+    """
+    with ExitStack() as stack:
+        descriptor = os.open(path, flags, mode)
+        stack.callback(os.close, descriptor)
+        lock(descriptor, wait=wait)
+        if not forks_keep:
+            stack.callback(unlock, descriptor)
+        return stack.pop_all()
+
+
+@contextmanager
+def file_lock(path: Path, *, wait: bool = False) -> Iterator[None]:
+    """Hold an exclusive lock on a file, which is created if needed. Forked children do not prolong the lock."""
+    with acquire(path, FILE_FLAGS, wait=wait, forks_keep=False):
+        yield
