@@ -1,7 +1,6 @@
 """Turns any exception that ends a command into one line on stderr and an exit code.
 
-Exceptions without an `exit_code` of their own are looked up by qualified class name, so that this module need
-not import the packages that define them.
+facechain's own errors declare their `exit_code`. Those of the operating system are listed in `KNOWN`.
 """
 
 import errno
@@ -65,41 +64,15 @@ EXTRAS: Final = {
 }
 """Maps an optional top-level module to the pip extra that installs it."""
 
-KNOWN: Final = {
-    "facechain.consensus.base.errors.ConsensusError": ExitCode.FAILED,
-    "facechain.consensus.upgrade.UpgradeNeeded": ExitCode.OUTDATED,
-    "facechain.media.pixels.image.ImageRejected": ExitCode.USAGE,
-    "facechain.node.settings.config.ConfigError": ExitCode.USAGE,
-    "facechain.node.settings.data_dir.DataDirError": ExitCode.REFUSED,
-    "facechain.node.store.errors.StoreError": ExitCode.REFUSED,
-    "facechain.node.store.errors.StoreCorrupt": ExitCode.FAILED,
-    "facechain.node.blocks.damage.StoreDamaged": ExitCode.FAILED,
-    "facechain.node.blocks.damage.RowDamaged": ExitCode.FAILED,
-    "facechain.node.chain.self_check.StoreUnsound": ExitCode.FAILED,
-    "facechain.node.maintenance.damage.StoreDamage": ExitCode.FAILED,
-    "facechain.node.chain.state.ChainMismatch": ExitCode.REFUSED,
-    "facechain.node.wire.faults.WireError": ExitCode.UNREACHABLE,
-    "facechain.node.wire.faults.ListenFailed": ExitCode.REFUSED,
-    "facechain.node.wire.faults.HandshakeError": ExitCode.REFUSED,
-    "facechain.node.keys.view_keys.WrappedKeyInvalid": ExitCode.FAILED,
-    "facechain.node.keys.keystore.KeyNotFound": ExitCode.NOT_FOUND,
-    "facechain.node.keys.keystore.KeyFileInvalid": ExitCode.USAGE,
-    "facechain.node.keys.keystore.KeyRefused": ExitCode.REFUSED,
-    "facechain.node.keys.private_files.TooOpen": ExitCode.REFUSED,
-    "aiohttp.client_exceptions.ClientConnectionError": ExitCode.UNREACHABLE,
-    "builtins.ConnectionError": ExitCode.UNREACHABLE,
-    "builtins.TimeoutError": ExitCode.UNREACHABLE,
-    "builtins.FileNotFoundError": ExitCode.USAGE,
-    "builtins.FileExistsError": ExitCode.REFUSED,
-    "builtins.NotADirectoryError": ExitCode.USAGE,
-    "builtins.IsADirectoryError": ExitCode.USAGE,
-    "builtins.PermissionError": ExitCode.REFUSED,
-    "builtins.OSError": ExitCode.REFUSED,
+KNOWN: Final[dict[type, ExitCode]] = {
+    ConnectionError: ExitCode.UNREACHABLE,
+    TimeoutError: ExitCode.UNREACHABLE,
+    FileNotFoundError: ExitCode.USAGE,
+    NotADirectoryError: ExitCode.USAGE,
+    IsADirectoryError: ExitCode.USAGE,
+    OSError: ExitCode.REFUSED,
 }
-"""Exit codes of exceptions that have no `exit_code`, by qualified class name. The nearest listed base class wins.
-
-An unlisted exception with a `diagnostics()` method was raised on purpose, and gets `ExitCode.REFUSED`.
-"""
+"""Exit codes of built-in exceptions. The first class that matches decides."""
 
 ADVICE: Final = {
     errno.ENOENT: "check the path",
@@ -161,9 +134,11 @@ def _known_code(error: BaseException) -> ExitCode | None:
     own_code = getattr(error, "exit_code", None)
     if isinstance(own_code, int):
         return ExitCode(own_code)
-    for cls in type(error).__mro__:
-        code = KNOWN.get(f"{cls.__module__}.{cls.__qualname__}")
-        if code is not None:
+    aiohttp = sys.modules.get("aiohttp")  # slow to import, and it cannot have raised unless it is loaded
+    if aiohttp and isinstance(error, aiohttp.ClientConnectionError):
+        return ExitCode.UNREACHABLE
+    for cls, code in KNOWN.items():
+        if isinstance(error, cls):
             return code
     return ExitCode.REFUSED if callable(getattr(error, "diagnostics", None)) else None
 

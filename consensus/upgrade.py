@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final, Self
 
 from .base.errors import ConsensusError, DecodeError
+from .base.exit_codes import ExitCode
 from .block import HEADER_VERSION
 
 FIRST_VERSION: Final = HEADER_VERSION
@@ -45,6 +46,8 @@ def blocks_of_days(days: int, spacing_ms: int) -> int:
 
 class UpgradeNeeded(ConsensusError):
     """The next block uses a protocol version that this software does not support, so the node cannot go on."""
+
+    exit_code = ExitCode.OUTDATED
 
     def __init__(self, version: int, height: int) -> None:
         """Report that the unsupported ``version`` is in force from block ``height`` on."""

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from ..consensus.base.exit_codes import ExitCode
 from ..media.errors import REFUSED, ExplainedError
 from ..media.errors import ConfigError as ConfigError  # noqa: PLC0414 - the producer raises it too
 from ..media.errors import MissingPackageError as MissingPackageError  # noqa: PLC0414 - same
 
-FAILED = 2
+FAILED = ExitCode.FAILED
 
 ProducerError = ExplainedError
 """The base class of the errors that the producer's pipeline and marking raise."""

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-USAGE = 3
-REFUSED = 5
+from ..consensus.base.exit_codes import ExitCode, ReportedError, format_error, truncate
+
+USAGE = ExitCode.USAGE
+REFUSED = ExitCode.REFUSED
 
 GOT_CHARACTERS_MAX = 300
 """An error's `got` text is cut to this length, because it may quote an untrusted file."""
 
 
-class ExplainedError(Exception):
+class ExplainedError(ReportedError):
     """Base class for errors that are shown to the user as a one-line message instead of a traceback.
 
     Args:
@@ -20,24 +22,16 @@ class ExplainedError(Exception):
     """
 
     exit_code = USAGE
-    """The exit code of a command that fails with this error."""
 
     def __init__(self, message: str, *, expected: str = "", got: str = "", hint: str = "") -> None:
         super().__init__(message)
         self.message = message
         self.expected = expected
-        self.got = got if len(got) <= GOT_CHARACTERS_MAX else got[:GOT_CHARACTERS_MAX] + "…"
+        self.got = truncate(got, GOT_CHARACTERS_MAX)
         self.hint = hint
 
     def __str__(self) -> str:
-        return self.diagnostics()
-
-    def diagnostics(self) -> str:
-        """Format the error as one line: `message: expected …, got …; hint`, omitting empty parts."""
-        pairs = (("expected", self.expected), ("got", self.got))
-        comparison = ", ".join(f"{word} {value}" for word, value in pairs if value)
-        line = ": ".join(part for part in (self.message, comparison) if part)
-        return "; ".join(part for part in (line, self.hint) if part)
+        return format_error(self.message, self.expected or None, self.got or None, self.hint)
 
 
 class ConfigError(ExplainedError):

@@ -14,6 +14,7 @@ from typing import Final, Self, cast
 
 from aiohttp import web
 
+from ..consensus.base.exit_codes import CodedError
 from .api.base.limits import SHUTDOWN_SECONDS
 from .api.base.manifest_index import ManifestIndex
 from .api.base.objects import ObjectFolder
@@ -48,13 +49,10 @@ DETECT_ONLY_PATHS: Final = frozenset({"/healthz", "/v1/look-ups"})
 """The API routes that stay enabled with `api_detect_only`: the health check, and the lookup by hash."""
 
 
-class ApiListenError(Exception):
+class ApiListenError(CodedError):
     """The HTTP API cannot listen on its configured address."""
 
-    code: Final = "api-listen"
-
-    def diagnostics(self) -> str:
-        return f"{self.code}: {self}"
+    code = "api-listen"
 
 
 def create_application(context: ApiContext) -> web.Application:

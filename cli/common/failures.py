@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
+from ...media.errors import ExplainedError
+from ...node.client.base.errors import ClientError
 from ..errors import UsageError
 from .output import say
 
@@ -22,5 +24,6 @@ def _with_file_name(source: str, error: Any) -> Exception:
     """Return an error whose message starts with the file name `source`, with the exit code of `error`."""
     line = error.diagnostics()
     named = UsageError(line if line.startswith(f"{source}: ") else f"{source}: {line}")
-    named.exit_code = getattr(error, "exit_code", named.exit_code)
+    if isinstance(error, ClientError | ExplainedError):  # any other error means that the file is invalid
+        named.exit_code = error.exit_code
     return named

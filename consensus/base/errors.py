@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
 
+from .exit_codes import ExitCode, ReportedError
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
@@ -87,8 +89,10 @@ RULES: Final[Mapping[str, Rule]] = MappingProxyType({rule.code: rule for rule in
 """Every rule by its code."""
 
 
-class ConsensusError(Exception):
+class ConsensusError(ReportedError):
     """Base class of consensus errors. `code` is a machine-readable reason, and `message` explains it to a person."""
+
+    exit_code = ExitCode.FAILED
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(code, message)
@@ -96,10 +100,6 @@ class ConsensusError(Exception):
         self.message = message
 
     def __str__(self) -> str:
-        return self.diagnostics()
-
-    def diagnostics(self) -> str:
-        """Return `code: message` on one line."""
         return " ".join(f"{self.code}: {self.message}".split())
 
 

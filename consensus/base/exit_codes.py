@@ -1,4 +1,4 @@
-"""The exit codes of all commands. Results and errors in every package map to them."""
+"""The exit codes of all commands, and the base classes of the errors that end a command with one of them."""
 
 from enum import IntEnum
 
@@ -30,3 +30,34 @@ class ExitCode(IntEnum):
     """The user pressed Ctrl-C."""
     BROKEN_PIPE = 141
     """The program that was reading the output closed the pipe."""
+
+
+class ReportedError(Exception):
+    """Base class of the errors that are shown to the user as one line instead of a traceback."""
+
+    exit_code = ExitCode.REFUSED
+    """The exit code of a command that ends with this error."""
+
+    def diagnostics(self) -> str:
+        """Return the line that is shown to the user."""
+        return str(self)
+
+
+class CodedError(ReportedError):
+    """An error whose line starts with the machine-readable `code` of its class."""
+
+    code: str
+
+    def diagnostics(self) -> str:
+        return f"{self.code}: {self}"
+
+
+def format_error(message: str, expected: object, got: object, advice: str | None) -> str:
+    """Return `message: expected …, got …; advice`, without the parts that are None."""
+    pairs = (("expected", expected), ("got", got))
+    comparison = ", ".join(f"{word} {value}" for word, value in pairs if value is not None)
+    return "; ".join(filter(None, (": ".join(filter(None, (message, comparison))), advice)))
+
+
+def truncate(text: str, limit: int) -> str:
+    return text if len(text) <= limit else f"{text[:limit]}…"

@@ -9,6 +9,7 @@ import struct
 from typing import Final
 
 from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import ExitCode
 from ..files.chunks import START_OF_SCAN, jpeg_segments, png_chunks, webp_chunks
 from ..files.formats import FORMATS, GIF, JPEG, MAX_FILE_BYTES, PNG, WEBP, Format, describe_bytes, format_of
 
@@ -38,6 +39,8 @@ _GIF_EXTENSION, _GIF_IMAGE, _GIF_TRAILER = 0x21, 0x2C, 0x3B
 
 class ImageRejected(ConsensusError):
     """A file is not a supported image, is damaged or exceeds a limit, so it cannot be registered."""
+
+    exit_code = ExitCode.USAGE
 
     def __init__(self, code: str, *, expected: str, got: str) -> None:
         """Create the error. `code` names the cause, such as ``image-size``."""

@@ -5,6 +5,7 @@ A missing row must raise instead of giving an empty result, or an audit could ov
 
 from __future__ import annotations
 
+from ...consensus.base.exit_codes import ExitCode
 from ..store.errors import StoreError
 
 
@@ -12,6 +13,7 @@ class StoreDamaged(StoreError):
     """A block's header, body or undo data is missing from the store or cannot be decoded."""
 
     code = "store-damaged"
+    exit_code = ExitCode.FAILED
 
     def __init__(self, block_hash: bytes, what: str, got: str = "nothing") -> None:
         """`what` names the damaged part of the block, and `got` describes what was read instead."""
@@ -25,6 +27,7 @@ class RowDamaged(StoreError):
     """An index row that points to a block or statement is missing or cannot be decoded."""
 
     code = "store-damaged"
+    exit_code = ExitCode.FAILED
 
     def __init__(self, what: str, got: str = "nothing") -> None:
         """`what` names the damaged row, and `got` describes what was read instead."""

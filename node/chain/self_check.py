@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import ExitCode
 from ...consensus.base.kv import Delta, MissingNode
 from ...consensus.block import Body
 from ...consensus.chain import HeaderNode
@@ -37,6 +38,7 @@ class StoreUnsound(StoreError):
     """The stored chain is inconsistent, so a node must not run on it."""
 
     code = "store-damaged"
+    exit_code = ExitCode.FAILED
 
     def __init__(self, place: str, *, expected: object, got: object) -> None:
         super().__init__(

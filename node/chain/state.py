@@ -20,6 +20,7 @@ from types import MappingProxyType
 
 from ...consensus.apply import genesis_block
 from ...consensus.base.errors import ConsensusError, RuleViolation, Temporary
+from ...consensus.base.exit_codes import ExitCode
 from ...consensus.block import Block, SealedHeader
 from ...consensus.chain import UNLIMITED_REORG, BlockTree, HeaderNode, ReorgPlan
 from ...consensus.params import Genesis, Params
@@ -78,6 +79,8 @@ _log = logging.getLogger(__name__)
 
 class ChainMismatch(ConsensusError):
     """The store belongs to another network."""
+
+    exit_code = ExitCode.REFUSED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

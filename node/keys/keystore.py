@@ -20,6 +20,7 @@ from typing import Final, TypeAlias, TypeVar
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...consensus.base.ed25519 import PUBLIC_KEY_BYTES
+from ...consensus.base.exit_codes import ExitCode, ReportedError, format_error
 from ...consensus.base.signing import LedgerKey, NodeKey
 from . import pkcs8
 from .private_files import create_private_file, make_private_directory, read_private_file
@@ -48,7 +49,7 @@ _KIND_LINE: Final = re.compile(r"^Facechain-Key: (.*)$", re.MULTILINE)
 _PUBLIC_LINE: Final = re.compile(r"^Facechain-Public: (.*)$", re.MULTILINE)
 
 
-class KeystoreError(Exception):
+class KeystoreError(ReportedError):
     """A problem with a key file. `diagnostics()` says what is wrong and what to do."""
 
     def __init__(
@@ -61,23 +62,20 @@ class KeystoreError(Exception):
         self.got = got
         self.advice = advice
 
-    def diagnostics(self) -> str:
-        """Return the problem and the advice as one line."""
-        line = (
-            self.what if self.expected is None else f"{self.what}: expected {self.expected}, got {self.got}"
-        )
-        return f"{line}; {self.advice}" if self.advice else line
-
     def __str__(self) -> str:
-        return self.diagnostics()
+        return format_error(self.what, self.expected, self.got, self.advice)
 
 
 class KeyNotFound(KeystoreError):
     """The requested key file does not exist."""
 
+    exit_code = ExitCode.NOT_FOUND
+
 
 class KeyFileInvalid(KeystoreError):
     """A key's name or the content of its file is invalid."""
+
+    exit_code = ExitCode.USAGE
 
 
 class KeyRefused(KeystoreError):

@@ -9,6 +9,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
+from ...consensus.base.exit_codes import ReportedError
 from ...media.files.writing import Durability, write_file
 
 FILE_MODE: Final = 0o600
@@ -16,7 +17,7 @@ DIRECTORY_MODE: Final = 0o700
 OPEN_TO_OTHERS: Final = 0o077
 
 
-class TooOpen(Exception):
+class TooOpen(ReportedError):
     """A file or folder that must be private has permissions that give other users access."""
 
     def __init__(self, path: Path, mode: int, wanted: int) -> None:
@@ -26,15 +27,11 @@ class TooOpen(Exception):
         self.mode = mode
         self.wanted = wanted
 
-    def diagnostics(self) -> str:
-        """Return a one-line message with the `chmod` command that fixes the problem."""
+    def __str__(self) -> str:
         return (
             f"{self.path} is accessible to other users (mode {self.mode:04o}); run: chmod {self.wanted:o} "
             f"{self.path}"
         )
-
-    def __str__(self) -> str:
-        return self.diagnostics()
 
 
 def make_private_directory(path: Path) -> None:

@@ -17,6 +17,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
+from ...consensus.base.exit_codes import ExitCode, ReportedError
 from . import pkcs8
 from .keystore import KeyFileInvalid, KeyRefused
 from .private_files import create_private_file, read_private_file
@@ -49,11 +50,12 @@ class Grant:
         return _INFO_TAG + self.network_id + self.batch + self.viewer
 
 
-class WrappedKeyInvalid(Exception):
+class WrappedKeyInvalid(ReportedError):
     """A wrapped content key was made for another view key, batch or network, or was modified."""
 
-    def diagnostics(self) -> str:
-        """Return a one-line explanation with advice for the user."""
+    exit_code = ExitCode.FAILED
+
+    def __str__(self) -> str:
         return (
             "cannot decrypt the batch's key: it was not encrypted for this viewer, batch and network; "
             "check that the view key is the one whose public part is on the chain"

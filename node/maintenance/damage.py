@@ -8,6 +8,7 @@ from itertools import zip_longest
 from typing import ClassVar
 
 from ...consensus.base.errors import ConsensusError
+from ...consensus.base.exit_codes import CodedError, ExitCode
 from ...consensus.base.kv import MissingNode
 from ..store.errors import INTACT, describe_damage
 
@@ -17,10 +18,11 @@ VALUE_HEX_MAX = 80
 ADVICE = "restore a backup, try 'facechain db reindex', or remove the store's folder and sync again"
 
 
-class StoreDamage(Exception):
+class StoreDamage(CodedError):
     """The store contains data that contradicts its own headers, bodies or signatures."""
 
-    code: ClassVar[str] = "store-damage"
+    code = "store-damage"
+    exit_code = ExitCode.FAILED
     advice: ClassVar[str] = ADVICE
 
     def __init__(self, place: str, *, expected: str, got: str) -> None:
@@ -37,18 +39,14 @@ class StoreDamage(Exception):
 class SnapshotDamage(StoreDamage):
     """A snapshot file is damaged or inconsistent, so no store was created from it."""
 
-    code: ClassVar[str] = "snapshot-damage"
+    code = "snapshot-damage"
     advice: ClassVar[str] = "download or export the file again; no store was created"
 
 
-class MaintenanceRefused(Exception):
+class MaintenanceRefused(CodedError):
     """The requested operation is not possible on this store, and nothing was changed."""
 
-    code: ClassVar[str] = "refused"
-
-    def diagnostics(self) -> str:
-        """Return `code: message` on one line."""
-        return f"{self.code}: {self}"
+    code = "refused"
 
 
 def shown(value: bytes | None) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from ...consensus.base.exit_codes import ReportedError
 from ...consensus.statement import Statement
 
 MIB: Final = 2**20
@@ -46,7 +47,7 @@ SPARE_ROWS_BLOCKS: Final = 16
 """Extra blocks for which a stored mempool row may remain, so that deletions are batched into few transactions."""
 
 
-class MempoolRefusal(Exception):
+class MempoolRefusal(ReportedError):
     """The mempool cannot accept a statement now, although the statement may be valid."""
 
     def __init__(self, code: str, message: str) -> None:
@@ -55,10 +56,6 @@ class MempoolRefusal(Exception):
         self.message = message
 
     def __str__(self) -> str:
-        return self.diagnostics()
-
-    def diagnostics(self) -> str:
-        """Return `code: message` on one line."""
         return " ".join(f"{self.code}: {self.message}".split())
 
 

@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from ...consensus.base.exit_codes import ReportedError
 from ..settings.kinds import Endpoint
 from ..wire.connection import Connection
 from ..wire.faults import AlreadyConnected, HandshakeError, Reason, WireError
@@ -37,15 +38,14 @@ STEADY_SECONDS = 10.0
 _log = logging.getLogger(__name__)
 
 
-class WrongNetworkPeers(Exception):
+class WrongNetworkPeers(ReportedError):
     """Every configured peer belongs to another network, and no other peer is known."""
 
     def __init__(self, refusals: Sequence[WireError]) -> None:
         super().__init__(refusals)
         self.refusals = tuple(refusals)
 
-    def diagnostics(self) -> str:
-        """Return a one-line explanation for the operator, with the remedy."""
+    def __str__(self) -> str:
         return (
             f"none of the {len(self.refusals)} peers in --peers belongs to this network: {self.refusals[0].message}; "
             "list peers of this network, or pass their genesis file with --genesis"

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from ...consensus.base.exit_codes import CodedError
 
-class EvidenceUnavailable(Exception):
+
+class EvidenceUnavailable(CodedError):
     """This node lacks data that a proof needs, usually because it was pruned."""
 
     code = "evidence-unavailable"
@@ -12,6 +14,5 @@ class EvidenceUnavailable(Exception):
         super().__init__(what)
         self.what = what
 
-    def diagnostics(self) -> str:
-        """Return `code: message` on one line."""
-        return f"{self.code}: this node does not have {self.what}; ask a node that keeps all bodies"
+    def __str__(self) -> str:
+        return f"this node does not have {self.what}; ask a node that keeps all bodies"

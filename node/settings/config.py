@@ -19,6 +19,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final
 
+from ...consensus.base.exit_codes import CodedError, ExitCode, truncate
 from ..wire.handshake import PROTOCOL_VERSIONS
 from ..wire.limits import MAX_HTTP_BODY_BYTES
 from .data_dir import CHAIN_FILE, KEY_FILE, DataDir, default_data_dir
@@ -64,13 +65,11 @@ UPLOADED_IMAGES_MIB: Final = 2**20
 """The default quota for uploaded images, 1 TiB. Most disks fill up before it is reached."""
 
 
-class ConfigError(Exception):
+class ConfigError(CodedError):
     """A setting is unknown or invalid, or the configuration file cannot be read."""
 
-    code: Final = "config"
-
-    def diagnostics(self) -> str:
-        return f"{self.code}: {self}"
+    code = "config"
+    exit_code = ExitCode.USAGE
 
 
 def _setting(default: object, kind: Kind, about: str) -> Any:
@@ -361,8 +360,7 @@ def _check_known(key: str, place: str, known: Mapping[str, object]) -> None:
 
 
 def _shown(value: object) -> str:
-    got = repr(value)
-    return got if len(got) <= GOT_CHARACTERS_MAX else got[:GOT_CHARACTERS_MAX] + "…"
+    return truncate(repr(value), GOT_CHARACTERS_MAX)
 
 
 def _toml(value: object) -> str:

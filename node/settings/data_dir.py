@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from ...consensus.base.exit_codes import CodedError
+
 APPLICATION: Final = "facechain"
 PRIVATE_MODE: Final = 0o700
 CHAIN_FILE: Final = "chain.pem"
@@ -21,13 +23,10 @@ ROOT_FILE: Final = "root.pem"
 _OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
-class DataDirError(Exception):
+class DataDirError(CodedError):
     """The data directory cannot be created or written, or its permissions are too open."""
 
-    code: Final = "data-dir"
-
-    def diagnostics(self) -> str:
-        return f"{self.code}: {self}"
+    code = "data-dir"
 
 
 def default_data_dir() -> Path:

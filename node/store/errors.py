@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import ClassVar, Final
+from typing import Final
+
+from ...consensus.base.exit_codes import CodedError, ExitCode
 
 INTACT: Final = "intact data"
 """The `expected` value of a damage error whose `got` is a description of the fault, not a stored value."""
@@ -15,14 +17,10 @@ def describe_damage(place: str, expected: object, got: object) -> str:
     return f"{place} is damaged: {detail}"
 
 
-class StoreError(Exception):
+class StoreError(CodedError):
     """A store operation failed, and none of the transaction's changes were kept."""
 
-    code: ClassVar[str] = "store-error"
-
-    def diagnostics(self) -> str:
-        """Return `code: message` on one line."""
-        return f"{self.code}: {self}"
+    code = "store-error"
 
 
 class StoreMisuse(StoreError):
@@ -53,6 +51,7 @@ class StoreCorrupt(StoreError):
     """The data file is truncated, corrupt or not an LMDB file."""
 
     code = "store-corrupt"
+    exit_code = ExitCode.FAILED
 
     def __init__(self, path: Path, *, expected: str, got: str) -> None:
         super().__init__(

@@ -9,6 +9,8 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Self
 
+from ...consensus.base.exit_codes import ExitCode, ReportedError
+
 
 class Reason(StrEnum):
     """Why a connection ended. These codes are sent in Disconnect messages and identify each `WireError`."""
@@ -43,10 +45,11 @@ class Reason(StrEnum):
     PROTOCOL_ERROR = "protocol-error"
 
 
-class WireError(Exception):
+class WireError(ReportedError):
     """Base class of peer connection errors. `reason` is a `Reason` or a code from the peer; `message` explains it."""
 
     misbehaviour = False
+    exit_code = ExitCode.UNREACHABLE
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(reason, message)
@@ -54,10 +57,6 @@ class WireError(Exception):
         self.message = message
 
     def __str__(self) -> str:
-        return self.diagnostics()
-
-    def diagnostics(self) -> str:
-        """Return `reason: message` on one line."""
         return " ".join(f"{self.reason}: {self.message}".split())
 
     def again(self) -> Self:
@@ -84,6 +83,8 @@ class ConnectFailed(WireError):
 class ListenFailed(WireError):
     """The peer port cannot be opened."""
 
+    exit_code = ExitCode.REFUSED
+
 
 class ConnectionClosed(WireError):
     """The connection ended. `by_peer` is True if the peer closed it, and False if this node did or it was lost."""
@@ -95,6 +96,8 @@ class ConnectionClosed(WireError):
 
 class HandshakeError(WireError):
     """The handshake failed, so the peer was not authenticated."""
+
+    exit_code = ExitCode.REFUSED
 
 
 class WrongNetwork(HandshakeError):

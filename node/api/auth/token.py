@@ -12,6 +12,7 @@ import secrets
 from pathlib import Path
 from typing import Final
 
+from ....consensus.base.exit_codes import CodedError
 from ...keys.private_files import create_private_file, read_private_file
 
 TOKEN_BYTES: Final = 32
@@ -19,14 +20,10 @@ TOKEN_CHARACTERS_MIN: Final = 32
 TOKEN_FILE_BYTES_MAX: Final = 1024
 
 
-class TokenFileError(Exception):
+class TokenFileError(CodedError):
     """A token file is malformed, or a token name is invalid."""
 
-    code: Final = "api-token"
-
-    def diagnostics(self) -> str:
-        """Return the error as one line for the user."""
-        return f"{self.code}: {self}"
+    code = "api-token"
 
 
 def load_or_create_token(path: Path) -> str:

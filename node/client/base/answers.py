@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final, Self
 
+from ....consensus.base.exit_codes import truncate
 from .errors import CheckFailedError
 
 HASH_BYTES: Final = 32
@@ -22,12 +23,10 @@ class AnswerError(CheckFailedError):
 
     def __init__(self, what: str, *, expected: str, got: object) -> None:
         """`what` names the response, or the field in it, that is malformed."""
-        text = repr(got)
-        short = text if len(text) <= SHOWN_CHARACTERS else f"{text[:SHOWN_CHARACTERS]}…"
         super().__init__(
             what,
             expected=expected,
-            got=short,
+            got=truncate(repr(got), SHOWN_CHARACTERS),
             advice="check that the address is that of a facechain node of this version",
         )
 

@@ -3,15 +3,16 @@
 from typing import Final
 
 from ....consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 - exported
+from ....consensus.base.exit_codes import ReportedError, format_error, truncate
 
 GOT_CHARACTERS_MAX: Final = 1_000
+"""An error's `got` text is cut to this length, because it may be the content of an arbitrary file."""
 
 
-class ClientError(Exception):
+class ClientError(ReportedError):
     """Base class of the errors that the client raises. `advice` says what the user can do about one."""
 
     exit_code = ExitCode.FAILED
-    """The exit code of a command that ends with this error."""
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
@@ -20,28 +21,11 @@ class ClientError(Exception):
         super().__init__(message)
         self.message = message
         self.expected = expected
-        self.got = _shortened(got)
+        self.got = truncate(got, GOT_CHARACTERS_MAX) if isinstance(got, str) else got
         self.advice = advice
 
-    def diagnostics(self) -> str:
-        """Return `message: expected …, got …; advice` on one line."""
-        comparison = ", ".join(
-            f"{word} {value}"
-            for word, value in (("expected", self.expected), ("got", self.got))
-            if value is not None
-        )
-        line = ": ".join(part for part in (self.message, comparison) if part)
-        return "; ".join(part for part in (line, self.advice) if part)
-
     def __str__(self) -> str:
-        return self.diagnostics()
-
-
-def _shortened(got: object) -> object:
-    """Truncate a long string, since it may be the content of an arbitrary file. Other values pass unchanged."""
-    if isinstance(got, str) and len(got) > GOT_CHARACTERS_MAX:
-        return got[:GOT_CHARACTERS_MAX] + "…"
-    return got
+        return format_error(self.message, self.expected, self.got, self.advice)
 
 
 class NotFoundError(ClientError):

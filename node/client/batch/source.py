@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final
 
+from ....consensus.base.exit_codes import truncate
 from ....media.errors import GOT_CHARACTERS_MAX, FileRejected
 from ....media.files import source
 from ....media.files.archive import ArchiveUnreadable, open_zip
@@ -25,7 +26,7 @@ class BatchRejected(UsageError, FileRejected):  # type: ignore[misc] # UsageErro
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str | None = None
     ) -> None:
         """`what` names the folder, archive or file."""
-        shown = got if got is None or len(got) <= GOT_CHARACTERS_MAX else got[:GOT_CHARACTERS_MAX] + "…"
+        shown = got and truncate(got, GOT_CHARACTERS_MAX)
         super().__init__(what, expected=expected, got=shown, advice=advice)
         self.what = what
 

@@ -4,11 +4,11 @@ import errno
 import os
 from importlib import import_module
 
+import aiohttp
 import click
 import pytest
 
 from facechain.cli.errors import (
-    KNOWN,
     CommandError,
     ExitCode,
     NotFoundError,
@@ -52,6 +52,7 @@ CASES = [
     (ModuleNotFoundError("no", name="torch.nn"), 5, "pip install 'facechain-node[producer]'"),
     (ModuleNotFoundError("no module x", name="facechain.x"), 70, "error: unexpected ModuleNotFoundError"),
     (ZeroDivisionError("division"), 70, "error: unexpected ZeroDivisionError: division; this is a bug in"),
+    (aiohttp.ServerDisconnectedError(), 4, "error: Server disconnected"),
     (click.Abort(), 130, "interrupted"),
     (KeyboardInterrupt(), 130, "interrupted"),
     (click.BadParameter("must be whole"), 3, "must be whole"),
@@ -68,10 +69,23 @@ def test_error_becomes_one_line_and_a_code(
     assert (out, err.count("\n")) == ("", 1)
 
 
-@pytest.mark.parametrize("name", [name for name in KNOWN if name.startswith("facechain.")])
-def test_listed_exception_is_there(name: str) -> None:
+@pytest.mark.parametrize(
+    "name,code",
+    [
+        ("facechain.consensus.upgrade.UpgradeNeeded", 6),
+        ("facechain.media.pixels.limits.ImageRejected", 3),
+        ("facechain.node.settings.config.ConfigError", 3),
+        ("facechain.node.store.errors.StoreLocked", 5),
+        ("facechain.node.store.errors.StoreCorrupt", 2),
+        ("facechain.node.chain.state.ChainMismatch", 5),
+        ("facechain.node.wire.faults.PeerTimeout", 4),
+        ("facechain.node.wire.faults.WrongNetwork", 5),
+        ("facechain.node.keys.keystore.KeyNotFound", 1),
+    ],
+)
+def test_exception_declares_its_exit_code(name: str, code: int) -> None:
     module, _, attribute = name.rpartition(".")
-    assert issubclass(getattr(import_module(module), attribute), Exception)
+    assert getattr(import_module(module), attribute).exit_code == code
 
 
 class Purposeful(Exception):
