@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from ..errors import CommandError, UsageError
 from .keyring import Passphrases, ledger_key_info, open_key
@@ -17,10 +17,9 @@ from .progress import bars as bars  # noqa: PLC0414 - exported
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
     from ...media.marks.model import Model
-    from ...node.client.base.api import NodeApi
     from ...node.client.batch.folder import BatchFolder
     from ...node.client.submitting.outbox import Group, Outbox
-    from ...node.client.submitting.sequence import Submitter
+    from ...node.client.submitting.sequence import DeliveryOptions
     from ...node.client.submitting.submission import SubmissionReceipt
     from ...node.settings.data_dir import DataDir
 
@@ -66,16 +65,25 @@ def submit_batch_folder(
         BatchRejected: the batch is invalid.
         CommandError: the submission failed. The batch stays in the outbox.
     """
+    from ...node.client.base.access import ask_node
     from ...node.client.submitting.authoring import known_network
     from ...node.client.submitting.outbox import Outbox
+    from ...node.client.submitting.sequence import submit_batch
 
     with bars() as progress:
         folder = read_folder(path, progress, skip_damaged=skip_damaged)
-        opened = open_key(target.data_dir, key, target.passphrases) if encrypt else None
+        opened = open_author(target, key) if encrypt else None
         author, network = ledger_key_info(target.data_dir, key).public, known_network(target.data_dir)
-        return _run(
-            lambda submitter: submitter.submit(
+        reporter = SubmissionReporter(target, progress, on_receipt)
+        receipt = ask_node(
+            target.api,
+            target.data_dir,
+            lambda client: submit_batch(
+                client,
+                Outbox.of(target.data_dir),
                 folder,
+                lambda: opened or open_author(target, key),
+                reporter.options,
                 author=author,
                 network=network,
                 key_name=key,
@@ -86,22 +94,16 @@ def submit_batch_folder(
                 upload=with_objects,
                 model=model,
             ),
-            target,
-            Outbox.of(target.data_dir),
-            key=opened or key,
-            progress=progress,
-            on_receipt=on_receipt,
         )
+        return reporter.finish(receipt)
 
 
 def read_folder(path: Path, progress: Progress, *, skip_damaged: bool) -> BatchFolder:
     """Read a batch's images, and report on stderr which files were skipped."""
     from ...media.files.finder import LeftOut
-    from ...node.client.batch.folder import read_batch
+    from ...node.client.submitting.planning import load_batch
 
-    folder = read_batch(
-        path, on_progress=lambda done, total: progress("read", done, total), skip_damaged=skip_damaged
-    )
+    folder = load_batch(path, progress, skip_damaged=skip_damaged)
     say_left_out(LeftOut(path=path, others=folder.left_out, litter=folder.litter))
     for item in folder.damaged:
         say(f"skipped: {item.diagnostics()}")
@@ -121,82 +123,76 @@ def deliver(
     on_receipt: Callable[[SubmissionReceipt], object],
     author: LedgerKey | None = None,
 ) -> SubmissionReceipt:
-    """Send a batch that is already in the outbox to the node. Pass `author` if `key` has already been decrypted."""
-    return _run(
-        lambda submitter: submitter.deliver(group, wait=wait, folder=folder, upload=with_objects),
-        target,
-        outbox,
-        key=author or key,
-        progress=progress,
-        on_receipt=on_receipt,
+    """Send one batch of the outbox to the node. No command uses this function; it is kept because it was released."""
+    from ...node.client.base.access import ask_node
+    from ...node.client.submitting.sequence import Submitter
+
+    reporter = SubmissionReporter(target, progress, on_receipt)
+    return reporter.finish(
+        ask_node(
+            target.api,
+            target.data_dir,
+            lambda client: Submitter(
+                client=client,
+                outbox=outbox,
+                open_key=lambda: author or open_author(target, key),
+                **reporter.options,
+            ).deliver(group, wait=wait, folder=folder, upload=with_objects),
+        )
     )
 
 
-def _run(
-    task: Callable[[Submitter], Awaitable[SubmissionReceipt]],
-    target: Target,
-    outbox: Outbox,
-    *,
-    key: LedgerKey | str,
-    progress: Progress,
-    on_receipt: Callable[[SubmissionReceipt], object],
-) -> SubmissionReceipt:
-    """Run `task` with a `Submitter` for the target node, then report its receipt and warnings.
+def open_author(target: Target, name: str) -> LedgerKey:
+    """Decrypt the key that signs a batch. `name` is empty for a batch that a program left in the outbox."""
+    if not name:
+        raise UsageError(
+            "this batch was submitted by a program, so its key is not known",
+            advice="name the key with --key",
+        )
+    return open_key(target.data_dir, name, target.passphrases)
 
-    `key` is a decrypted key, or the name of a key that is decrypted when it is first needed.
-    """
-    from ...node.client.base.access import ask_node
-    from ...node.client.submitting.delivery import kept_in_outbox
-    from ...node.client.submitting.sequence import Submitter
 
-    warned: set[str] = set()
+class SubmissionReporter:
+    """Prints the warnings of submissions, each once, and passes complete and partial receipts to `on_receipt`."""
 
-    def warn(warning: str) -> None:
-        if warning not in warned:
-            warned.add(warning)
+    def __init__(
+        self, target: Target, progress: Progress, on_receipt: Callable[[SubmissionReceipt], object]
+    ) -> None:
+        self._progress, self._on_receipt = progress, on_receipt
+        self._warned: set[str] = set()
+        self.options: DeliveryOptions = {
+            "timeout_seconds": target.timeout,
+            "on_progress": progress,
+            "on_failure": self._fail,
+            "on_warning": self._warn,
+        }
+
+    def _warn(self, warning: str) -> None:
+        if warning not in self._warned:
+            self._warned.add(warning)
             say(f"warning: {warning}")
 
-    def open_author() -> LedgerKey:
-        if not key:
-            raise UsageError(
-                "this batch was submitted by a program, so its key is not known",
-                advice="name the key with --key",
-            )
-        return open_key(target.data_dir, key, target.passphrases) if isinstance(key, str) else key
+    def _fail(self, error: CommandError, receipt: SubmissionReceipt | None) -> None:
+        from ...node.client.submitting.delivery import kept_in_outbox
 
-    def report_failure(error: CommandError, receipt: SubmissionReceipt | None) -> None:
         kept_in_outbox(error)
         if receipt is not None:
-            progress("", 1, 1)
-            on_receipt(receipt)
+            self._progress("", 1, 1)
+            self._on_receipt(receipt)
 
-    def run(client: NodeApi) -> Awaitable[SubmissionReceipt]:
-        submitter = Submitter(
-            client=client,
-            outbox=outbox,
-            open_key=open_author,
-            timeout_seconds=target.timeout,
-            on_progress=progress,
-            on_failure=report_failure,
-            on_warning=warn,
-        )
-        return task(submitter)
-
-    receipt = ask_node(target.api, target.data_dir, run)
-    for warning in receipt.warnings:
-        warn(warning)
-    on_receipt(receipt)
-    _warn_about_uploads(receipt.objects)
-    return receipt
-
-
-def _warn_about_uploads(objects: Mapping[str, Any]) -> None:
-    if objects.get("failed"):
-        say(
-            f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
-            "Their registration is not affected. To try again, run `facechain submit --resume`"
-        )
-    if objects.get("not_shared"):
-        say(
-            f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
-        )
+    def finish(self, receipt: SubmissionReceipt) -> SubmissionReceipt:
+        """Report a delivered batch, including any problems with its upload, and return its receipt."""
+        for warning in receipt.warnings:
+            self._warn(warning)
+        self._on_receipt(receipt)
+        objects = receipt.objects
+        if objects.get("failed"):
+            say(
+                f"warning: {objects['failed']} of the files were not uploaded: {objects['skipped']}. "
+                "Their registration is not affected. To try again, run `facechain submit --resume`"
+            )
+        if objects.get("not_shared"):
+            say(
+                f"note: only this node will serve {objects['not_shared']} of the files: nodes do not pass on files over 4 MiB"
+            )
+        return receipt

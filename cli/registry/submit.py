@@ -20,8 +20,9 @@ from ..common.options import (
 from ..common.output import emit, facts, plain, say
 from ..common.progress import Progress, bars
 from ..common.submitting import (
+    SubmissionReporter,
     Target,
-    deliver,
+    open_author,
     read_folder,
     submit_batch_folder,
     target_options,
@@ -32,7 +33,8 @@ from ..printed.submission import receipt_lines
 if TYPE_CHECKING:
     from ...consensus.params import Genesis
     from ...media.marks.model import Model
-    from ...node.client.batch.folder import BatchFolder
+    from ...node.client.base.api import NodeApi
+    from ...node.client.submitting.planning import BatchPlan
     from ...node.client.submitting.submission import SubmissionReceipt
 
 __all__ = (
@@ -143,10 +145,16 @@ def submit(
         _resume_all(target, wait=wait, key=key, as_json=as_json)
         return
     if dry_run:
+        from ...node.client.submitting.planning import draft_batch, plan_batch
+
         with bars() as progress:
             folder = read_folder(batch, progress, skip_damaged=skip_damaged)
-        choices = {"private": private or encrypt, "unpublished": unpublished, "upload": not no_objects}
-        _describe(target, folder, model, **choices, as_json=as_json)
+        folder, draft = draft_batch(
+            folder, private=private or encrypt, unpublished=unpublished, upload=not no_objects, model=model
+        )
+        for warning in folder.warnings:
+            say(f"warning: {warning}")
+        _emit_plan(plan_batch(folder, draft, _genesis(target)), as_json=as_json)
         return
     if key is None:
         raise UsageError("a key is needed to sign the batch", advice="name it with --key")
@@ -167,31 +175,27 @@ def submit(
 
 def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) -> None:
     """Send every unfinished batch in the outbox. If any fails, try the rest and then raise the first error."""
+    from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
-    from ...node.client.submitting.sequence import unfinished
+    from ...node.client.submitting.sequence import resume_batches
 
-    outbox = Outbox.of(target.data_dir)
     receipts: list[SubmissionReceipt] = []
     failures: list[CommandError] = []
+
+    async def run(client: NodeApi) -> None:
+        outbox = Outbox.of(target.data_dir)
+        async for batch in resume_batches(
+            client, outbox, lambda name: open_author(target, key or name), reporter.options, wait=wait
+        ):
+            if batch.error is not None:
+                failures.append(batch.error)
+            elif batch.receipt is not None:
+                receipt = reporter.finish(batch.receipt)
+                say(f"{receipt.images} images of {batch.path}: {receipt.level}")
+
     with bars() as progress:
-        for group, wanted in unfinished(outbox, wait):
-            draft = group.draft()
-            try:
-                receipt = deliver(
-                    target,
-                    outbox,
-                    group,
-                    key=key or draft.key,
-                    wait=wanted,
-                    folder=None,
-                    with_objects=None,
-                    progress=progress,
-                    on_receipt=receipts.append,
-                )
-            except CommandError as error:
-                failures.append(error)
-            else:
-                say(f"{receipt.images} images of {draft.path}: {receipt.level}")
+        reporter = SubmissionReporter(target, progress, receipts.append)
+        ask_node(target.api, target.data_dir, run)
     content = {"receipts": [receipt.to_json() for receipt in receipts], "failures": len(failures)}
     lines = [line for receipt in receipts for line in receipt_lines(receipt)] or ["nothing to resume"]
     emit(content, as_json=as_json, lines=[] if failures and not receipts else lines)
@@ -201,62 +205,17 @@ def _resume_all(target: Target, *, wait: int, key: str | None, as_json: bool) ->
         raise failures[0]
 
 
-def _describe(
-    target: Target,
-    folder: BatchFolder,
-    model: Model | None,
-    *,
-    private: bool,
-    unpublished: bool,
-    upload: bool,
-    as_json: bool,
-) -> None:
-    """Print a summary of the batch for --dry-run, without signing or sending anything."""
-    from ...node.client.batch.choices import choose
-    from ...node.client.batch.named_model import with_model
-    from ...node.client.submitting.submission import make_draft, records_per_part, split
-
-    folder = choose(with_model(folder, model), private=private, unpublished=unpublished, upload=upload)
-    for warning in folder.warnings:
-        say(f"warning: {warning}")
-    genesis = _genesis(target)
-    draft = make_draft(
-        folder,
-        author=b"",
-        network=genesis.network_id,
-        key="",
-        private=private,
-        wait=0,
-        with_objects=False,
-        unpublished=unpublished,
-    )
-    parts = split(draft, folder.records, folder.looks, genesis.params)
-    content = {
-        "dry_run": True,
-        "network_id": genesis.network_id.hex(),
-        "images": len(folder.records),
-        "width": folder.width,
-        "height": folder.height,
-        "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in draft.sizes],
-        "public": draft.public,
-        "publication": draft.publication.value,
-        "stages": [stage.label for stage in draft.stages],
-        "model": next((stage.name for stage in folder.stages if stage.label == folder.model), folder.model),
-        "parts": [len(part.payload.records) for part in parts],
-        "images_per_part": records_per_part(genesis.params, public=draft.public),
-        "payload_bytes": sum(len(part.payload.encode()) for part in parts),
-        "left_out": list(folder.omitted),
-        "warnings": list(folder.warnings),
-    }
-    sizes = draft.sizes or ((len(folder.records), folder.width, folder.height),)
-    told = {
+def _emit_plan(plan: BatchPlan, *, as_json: bool) -> None:
+    content = plan.to_json()
+    sizes = plan.sizes or ((plan.images, plan.width, plan.height),)
+    shown = {
         **content,
         "sizes": ", ".join(f"{width} x {height} ({count} images)" for count, width, height in sizes),
-        "parts": len(parts),
+        "parts": len(plan.parts),
     }
     for name in ("width", "height", "left_out", "warnings"):
-        del told[name]
-    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in told.items()))
+        del shown[name]
+    emit(content, as_json=as_json, lines=facts((name, plain(value)) for name, value in shown.items()))
 
 
 def _genesis(target: Target) -> Genesis:

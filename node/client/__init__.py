@@ -63,6 +63,8 @@ if TYPE_CHECKING:
     from .marking.results import ImageReceipt, MarkedImage
     from .marking.synchronous import MarkingClient
     from .submitting.erasure import ErasureReceipt
+    from .submitting.planning import BatchPlan
+    from .submitting.sequence import ResumedBatch
     from .submitting.submission import SubmissionReceipt
     from .synchronous import NodeClient
     from .viewing import SavedImages
@@ -75,6 +77,7 @@ __all__ = [
     "Audited",
     "BacklogFullError",
     "BatchImage",
+    "BatchPlan",
     "BlockName",
     "CheckFailedError",
     "Checkpoints",
@@ -110,6 +113,7 @@ __all__ = [
     "RegisteredStep",
     "Registration",
     "Result",
+    "ResumedBatch",
     "Roles",
     "SavedImages",
     "Statement",
@@ -154,6 +158,8 @@ _MODULES = {
     ".marking.results": "ImageReceipt MarkedImage",
     ".marking.synchronous": "MarkingClient",
     ".submitting.erasure": "ErasureReceipt",
+    ".submitting.planning": "BatchPlan",
+    ".submitting.sequence": "ResumedBatch",
     ".submitting.submission": "SubmissionReceipt",
     ".synchronous": "NodeClient",
     ".viewing": "SavedImages",

@@ -31,6 +31,7 @@ from .compliance import SAMPLE_IMAGES
 from .detecting import Detected, Detector
 from .submitting.authoring import Author
 from .submitting.outbox import Outbox
+from .submitting.planning import BatchPlan, draft_batch, load_batch, plan_batch
 
 if TYPE_CHECKING:
     from ...consensus.base.signing import LedgerKey
@@ -43,10 +44,10 @@ if TYPE_CHECKING:
     from .base.answers import NodeStatus, StatementStatus
     from .base.events import Event
     from .base.images import Registration
-    from .batch.folder import BatchFolder
     from .compliance.report import Compliance
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
+    from .submitting.sequence import DeliveryOptions, ResumedBatch
     from .submitting.submission import SubmissionReceipt
     from .viewing import Opener, SavedImages
 
@@ -295,19 +296,14 @@ class AsyncNodeClient:
             on_progress: called with the step's name, the count done and the total. While images are read, it
                 is called from another thread.
         """
-        from ...media.marks.model import Model
-        from .submitting.sequence import Submitter
+        from .submitting.sequence import submit_batch
 
-        folder = await in_thread(_read_batch, images, on_progress, skip_damaged)
-        submitter = Submitter(
-            client=self.api,
-            outbox=self._outbox(),
-            open_key=lambda: key,
-            timeout_seconds=timeout_seconds,
-            on_progress=on_progress,
-        )
-        return await submitter.submit(
-            folder,
+        return await submit_batch(
+            self.api,
+            self._outbox(),
+            await in_thread(load_batch, images, on_progress, skip_damaged=skip_damaged),
+            lambda: key,
+            {"timeout_seconds": timeout_seconds, "on_progress": on_progress},
             author=key.public,
             network=self._trusted,
             wait=wait,
@@ -315,8 +311,41 @@ class AsyncNodeClient:
             encrypt=encrypt,
             unpublished=unpublished,
             upload=upload,
-            model=None if model is None else Model.of(model),
+            model=model,
         )
+
+    async def dry_run(
+        self,
+        images: Images,
+        *,
+        private: bool = False,
+        encrypt: bool = False,
+        unpublished: bool = False,
+        upload: bool = True,
+        skip_damaged: bool = False,
+        model: Model | str | None = None,
+    ) -> BatchPlan:
+        """Check images as `submit` does, and return what it would register. The node is asked only for its genesis."""
+        folder = await in_thread(load_batch, images, lambda *_: None, skip_damaged=skip_damaged)
+        folder, draft = draft_batch(
+            folder, private=private, encrypt=encrypt, unpublished=unpublished, upload=upload, model=model
+        )
+        return await in_thread(plan_batch, folder, draft, await self.api.genesis())
+
+    async def resume(
+        self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> list[ResumedBatch]:
+        """Continue the unfinished batches of `key` in the outbox, and return a receipt or an error for each.
+
+        The arguments are those of `submit`; the timeout applies to each batch.
+        """
+        from .submitting.sequence import resume_batches
+
+        delivery: DeliveryOptions = {"timeout_seconds": timeout_seconds, "on_progress": lambda *_: None}
+        batches = resume_batches(
+            self.api, self._outbox(), lambda _name: key, delivery, wait=wait, author=key.public
+        )
+        return [batch async for batch in batches]
 
     def _outbox(self) -> Outbox:
         """Return the data directory's outbox, or else a temporary one."""
@@ -443,14 +472,3 @@ def _read_id(given: Id) -> bytes:
 
 def _read(image: Path | bytes) -> AuditedImage:
     return open_image(image) if isinstance(image, Path) else read_image(image, "image")
-
-
-def _read_batch(images: Images, on_progress: Progress, skip_damaged: bool) -> BatchFolder:  # noqa: FBT001
-    from .batch.folder import read_batch, read_images
-
-    def report_progress(done: int, total: int) -> None:
-        on_progress("read", done, total)
-
-    if isinstance(images, Path):
-        return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
-    return read_images(images, on_progress=report_progress)

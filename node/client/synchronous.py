@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from .detecting import Detected
     from .submitting.delivery import Progress
     from .submitting.erasure import ErasureReceipt
+    from .submitting.planning import BatchPlan
+    from .submitting.sequence import ResumedBatch
     from .submitting.submission import SubmissionReceipt
     from .viewing import Opener, SavedImages
 
@@ -192,6 +194,36 @@ class NodeClient:
                 on_progress=on_progress,
             )
         )
+
+    def dry_run(
+        self,
+        images: Images,
+        *,
+        private: bool = False,
+        encrypt: bool = False,
+        unpublished: bool = False,
+        upload: bool = True,
+        skip_damaged: bool = False,
+        model: Model | str | None = None,
+    ) -> BatchPlan:
+        """Return what `submit` would register, without signing or sending it; see `AsyncNodeClient.dry_run`."""
+        return self._run(
+            self._client.dry_run(
+                images,
+                private=private,
+                encrypt=encrypt,
+                unpublished=unpublished,
+                upload=upload,
+                skip_damaged=skip_damaged,
+                model=model,
+            )
+        )
+
+    def resume(
+        self, *, key: LedgerKey, wait: int = 0, timeout_seconds: float = WAIT_SECONDS
+    ) -> list[ResumedBatch]:
+        """Continue the unfinished batches of `key` in the outbox; see `AsyncNodeClient.resume`."""
+        return self._run(self._client.resume(key=key, wait=wait, timeout_seconds=timeout_seconds))
 
     def wait(
         self, receipt: SubmissionReceipt, *, confirmations: int = 1, timeout_seconds: float = WAIT_SECONDS

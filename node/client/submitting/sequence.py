@@ -1,22 +1,25 @@
-"""`Submitter`, which runs a submission for commands and programs: draft the batch, store it, and deliver it."""
+"""Runs submissions: drafts a batch, stores it in the outbox and delivers it, or resumes unfinished batches.
+
+The commands and the client classes all call `submit_batch` and `resume_batches`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NotRequired, TypedDict, Unpack
 
 from ..base.errors import ClientError, UsageError
 from ..base.threads import in_thread
 from .delivery import Delivery, Progress
 from .objects import max_file_bytes
-from .submission import make_draft
+from .planning import DraftOptions, draft_batch
 
 if TYPE_CHECKING:
     from ....consensus.base.signing import LedgerKey
     from ....consensus.records import Records
-    from ....media.marks.model import Model
     from ..base.api import NodeApi
     from ..batch.folder import BatchFolder
     from .outbox import Group, Outbox
@@ -38,47 +41,19 @@ class Submitter:
     on_warning: Callable[[str], object] = lambda _warning: None
     """Called before anything is sent, for each warning that is known by then. The receipt lists all warnings."""
 
-    async def submit(
-        self,
-        folder: BatchFolder,
-        *,
-        author: bytes,
-        network: bytes | None,
-        key_name: str = "",
-        wait: int,
-        private: bool,
-        encrypt: bool,
-        upload: bool,
-        unpublished: bool = False,
-        model: Model | None = None,
-    ) -> SubmissionReceipt:
-        """Keep a batch in the outbox and deliver it. `author` is the public key; `key_name` is kept for resuming."""
-        from ..batch.choices import choose
-        from ..batch.named_model import with_model
-
-        folder = with_model(folder, model)
-        folder = choose(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
+    async def submit(self, folder: BatchFolder, **options: Unpack[DraftOptions]) -> SubmissionReceipt:
+        """Store a batch in the outbox and deliver it."""
+        folder, draft = draft_batch(folder, **options)
         for warning in folder.warnings:
             self.on_warning(warning)
-        draft = make_draft(
-            folder,
-            author=author,
-            network=network,
-            key=key_name,
-            private=private,
-            wait=wait,
-            with_objects=upload,
-            sealed=encrypt,
-            unpublished=unpublished,
-        )
-        records = await self._encrypted_records(folder) if encrypt else folder.records
+        records = await self._encrypted_records(folder) if draft.sealed else folder.records
         group = await in_thread(self.outbox.keep, draft, records, folder.looks)
-        if model is not None and not set(draft.stages) <= set(group.draft().stages):
+        if options.get("model") is not None and not set(draft.stages) <= set(group.draft().stages):
             raise UsageError(
                 f"the images of {folder.path} were already submitted with another model or with none",
                 advice="a registration cannot be changed; leave out --model to get its receipt",
             )
-        return await self.deliver(group, wait=wait, folder=folder, upload=upload)
+        return await self.deliver(group, wait=draft.wait, folder=folder, upload=draft.with_objects)
 
     async def _encrypted_records(self, folder: BatchFolder) -> Records:
         """Return the records of the encrypted files. Reject a file that is too large for the node before signing."""
@@ -112,6 +87,64 @@ class Submitter:
                 is_begun = receipt is not None and any(part.id is not None for part in receipt.parts)
                 self.on_failure(error, receipt if is_begun else None)
                 raise
+
+
+class DeliveryOptions(TypedDict):
+    """The timeout and the callbacks of a submission. `Submitter` describes them."""
+
+    timeout_seconds: float
+    on_progress: Progress
+    on_failure: NotRequired[Callable[[ClientError, SubmissionReceipt | None], object]]
+    on_warning: NotRequired[Callable[[str], object]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResumedBatch:
+    """The result of resuming one batch of the outbox: either its receipt or an error."""
+
+    path: str
+    """The path from which the batch was first submitted."""
+    receipt: SubmissionReceipt | None = None
+    error: ClientError | None = None
+
+
+async def submit_batch(
+    client: NodeApi,
+    outbox: Outbox,
+    folder: BatchFolder,
+    open_key: Callable[[], LedgerKey],
+    delivery: DeliveryOptions,
+    **options: Unpack[DraftOptions],
+) -> SubmissionReceipt:
+    """Store a batch in the outbox, deliver it to the node, and return its receipt."""
+    return await Submitter(client=client, outbox=outbox, open_key=open_key, **delivery).submit(
+        folder, **options
+    )
+
+
+async def resume_batches(
+    client: NodeApi,
+    outbox: Outbox,
+    open_key: Callable[[str], LedgerKey],
+    delivery: DeliveryOptions,
+    *,
+    wait: int,
+    author: bytes | None = None,
+) -> AsyncIterator[ResumedBatch]:
+    """Deliver each unfinished batch of the outbox and yield its result. A failure does not stop the other batches.
+
+    `open_key` receives the key name that was stored with the batch, which is empty if a program submitted it.
+    With `author`, the batches of all other keys are skipped.
+    """
+    for group, wanted in unfinished(outbox, wait):
+        draft = group.draft()
+        if author not in (None, draft.author):
+            continue
+        submitter = Submitter(client=client, outbox=outbox, open_key=partial(open_key, draft.key), **delivery)
+        try:
+            yield ResumedBatch(path=draft.path, receipt=await submitter.deliver(group, wait=wanted))
+        except ClientError as error:
+            yield ResumedBatch(path=draft.path, error=error)
 
 
 def unfinished(outbox: Outbox, wait: int) -> Iterator[tuple[Group, int]]:

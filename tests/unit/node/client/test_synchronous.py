@@ -5,12 +5,13 @@ import gc
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from facechain.node.client import NodeApi, NodeClient, ReceiptEvent, UnreachableError, UsageError
 from support.api_thread import ApiThread
-from support.chain import SUBMITTER
+from support.chain import STRANGER, SUBMITTER
 from support.pictures import make_picture
 from support.ports import free_ports
 
@@ -35,6 +36,32 @@ def test_a_script_registers_finds_and_traces(keeper: ApiThread) -> None:
         roles = node.ask(NodeApi.roles)
         assert SUBMITTER.public in {entry.key for entry in roles.entries}
     assert client_threads() == 0
+
+
+def test_a_dry_run_describes_the_batch_without_registering_it(keeper: ApiThread) -> None:
+    with client_of(keeper) as node:
+        plan = node.dry_run([PICTURE.data], unpublished=True, model="sdxl")
+        assert (plan.images, plan.parts, plan.publication, plan.model) == (1, (1,), "unpublished", "sdxl")
+        assert plan.network_id == keeper.genesis.network_id
+        assert node.look_up(PICTURE.data) == ()
+        receipt = node.submit([PICTURE.data], key=SUBMITTER, unpublished=True, model="sdxl")
+        assert plan.stages == tuple(stage.label for stage in receipt.stages)
+
+
+def test_resuming_delivers_the_batches_that_no_node_received(keeper: ApiThread, tmp_path: Path) -> None:
+    data_dir = tmp_path / "data"
+    with NodeClient(f"127.0.0.1:{free_ports(1)[0]}", data_dir=data_dir, patience_seconds=0) as node:
+        for number in (1, 2):
+            with pytest.raises(UnreachableError):
+                node.submit([make_picture(number).data], key=SUBMITTER, upload=False, timeout_seconds=0)
+        failed = node.resume(key=SUBMITTER, timeout_seconds=0)
+        assert [(batch.receipt, type(batch.error)) for batch in failed] == [(None, UnreachableError)] * 2
+    with NodeClient(keeper.url, token=keeper.token, data_dir=data_dir) as node:
+        assert node.resume(key=STRANGER) == []
+        resumed = node.resume(key=SUBMITTER, wait=1)
+        assert [(batch.receipt and batch.receipt.images, batch.error) for batch in resumed] == [(1, None)] * 2
+        assert len(node.look_up(PICTURE.data)) == 1
+        assert node.resume(key=SUBMITTER) == []
 
 
 def test_events_are_followed_until_somebody_breaks_off(keeper: ApiThread) -> None:

@@ -1,0 +1,140 @@
+"""Prepares a batch for submission without signing or sending it. A dry run consists of these steps alone."""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from .submission import make_draft, records_per_part, split
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from ....consensus.params import Genesis
+    from ....media.marks.model import Model
+    from ..batch.folder import BatchFolder
+    from .delivery import Progress
+    from .outbox import Draft
+
+
+class DraftOptions(TypedDict, total=False):
+    """The keyword arguments of `draft_batch`, for the functions that pass them on."""
+
+    author: bytes
+    network: bytes | None
+    key_name: str
+    wait: int
+    private: bool
+    encrypt: bool
+    unpublished: bool
+    upload: bool
+    model: Model | str | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BatchPlan:
+    """The result of a dry run: what submitting a batch would register."""
+
+    network_id: bytes
+    images: int
+    width: int
+    height: int
+    sizes: tuple[tuple[int, int, int], ...]
+    """The count, width and height of each run of equally sized images. May be empty if all have one size."""
+    public: bool
+    publication: str
+    stages: tuple[str, ...]
+    """The labels of the stages that would be registered with the images."""
+    model: str | None
+    parts: tuple[int, ...]
+    """The number of images in each statement."""
+    images_per_part: int
+    """The most images that fit into one statement on this network."""
+    payload_bytes: int
+    left_out: tuple[str, ...]
+    """The files that would not be submitted."""
+    warnings: tuple[str, ...]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the plan as `facechain submit --dry-run --json` prints it."""
+        return {
+            "dry_run": True,
+            **{
+                name: list(value) if isinstance(value, tuple) else value
+                for name, value in asdict(self).items()
+            },
+            "network_id": self.network_id.hex(),
+            "sizes": [{"images": run[0], "width": run[1], "height": run[2]} for run in self.sizes],
+        }
+
+
+def load_batch(
+    images: Path | Sequence[Path | bytes], on_progress: Progress, *, skip_damaged: bool
+) -> BatchFolder:
+    """Read a folder, a zip archive or a list of images as one batch, and report the progress as the step "read"."""
+    from ..batch.folder import read_batch, read_images
+
+    def report_progress(done: int, total: int) -> None:
+        on_progress("read", done, total)
+
+    if isinstance(images, Path):
+        return read_batch(images, on_progress=report_progress, skip_damaged=skip_damaged)
+    return read_images(images, on_progress=report_progress)
+
+
+def draft_batch(
+    folder: BatchFolder,
+    *,
+    author: bytes = b"",
+    network: bytes | None = None,
+    key_name: str = "",
+    wait: int = 0,
+    private: bool = False,
+    encrypt: bool = False,
+    unpublished: bool = False,
+    upload: bool = True,
+    model: Model | str | None = None,
+) -> tuple[BatchFolder, Draft]:
+    """Apply the model and the kind of publication to a batch, and return it together with its outbox draft.
+
+    `author` is the public key, and `key_name` is stored for resuming. A dry run needs neither.
+    """
+    from ....media.marks.model import Model
+    from ..batch.choices import choose
+    from ..batch.named_model import with_model
+
+    folder = with_model(folder, None if model is None else Model.of(model))
+    folder = choose(folder, private=private or encrypt, unpublished=unpublished, upload=upload)
+    return folder, make_draft(
+        folder,
+        author=author,
+        network=network,
+        key=key_name,
+        private=private,
+        wait=wait,
+        with_objects=upload,
+        sealed=encrypt,
+        unpublished=unpublished,
+    )
+
+
+def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
+    """Split the result of `draft_batch` under a network's limits, and summarise it."""
+    parts = split(draft, folder.records, folder.looks, genesis.params)
+    return BatchPlan(
+        network_id=genesis.network_id,
+        images=len(folder.records),
+        width=folder.width,
+        height=folder.height,
+        sizes=draft.sizes,
+        public=draft.public,
+        publication=draft.publication.value,
+        stages=tuple(stage.label for stage in draft.stages),
+        model=next((stage.name for stage in folder.stages if stage.label == folder.model), folder.model),
+        parts=tuple(len(part.payload.records) for part in parts),
+        images_per_part=records_per_part(genesis.params, public=draft.public),
+        payload_bytes=sum(len(part.payload.encode()) for part in parts),
+        left_out=tuple(folder.omitted),
+        warnings=folder.warnings,
+    )
