@@ -112,7 +112,7 @@ def test_all_commands_refuse_an_archive_beyond_a_limit_and_all_but_mark_a_link(t
     mark = ["mark", str(tmp_path / "deep.zip"), "--out", str(tmp_path / "out")]
     for path, reason, more in (
         (folder, "is a symbolic link, which is not followed", []),
-        (tmp_path / "deep.zip", "at most 3 archives", [mark]),
+        (tmp_path / "deep.zip", "more than 3 archives", [mark]),
     ):
         others = [[command, str(path)] for command in ("read", "detect", "audit")]
         for arguments in (submit(path), *more, *others):
