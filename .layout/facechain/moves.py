@@ -378,7 +378,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "node.api.base.objects": {"FOLDER_MODE": "node.pictures.hashed_files:FOLDER_MODE"},
     "node.explorer.rendering": {"SHORT_CHARACTERS": "media.verdict.wording:SHORT_CHARACTERS"},
     "cli.client": {"NodeClient": "NodeApi"},
-    "cli.client_images": {"ImageClient": "NodeApi", "ask_images": "ask_node"},
+    "cli.client_images": {"ImageClient": "NodeApi", "LookMatch": "PerceptualMatch", "ask_images": "ask_node"},
     "cli.common.producer_options": {"step_bars": "cli.common.progress:bars"},
     "cli.common.watermarking": {"TrustMarkReader": "media.marks.trustmark_reader:TrustMarkReader"},
     "cli.common.marking": {
@@ -451,6 +451,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Likeness": "Candidate",
         "NearDuplicates": "VisualSearch",
     },
+    "media.verdict.results": {"RegisteredImage": "VerdictRegistration"},
     "node.client.base.images": {"LookMatch": "PerceptualMatch", "LookSearch": "PerceptualSearch"},
     "node.client.base.registry": {"FoundImage": "ImageStatus", "RegisteredImage": "BatchImage"},
     "node.client.batch.plain": {

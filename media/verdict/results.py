@@ -105,7 +105,7 @@ class SignalResult:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RegisteredImage:
+class VerdictRegistration:
     """The registration that a verdict is about: that of the image itself, or of the one that it matches."""
 
     pixel_hash: bytes
@@ -172,7 +172,7 @@ class Detection:
     """Further findings, one sentence each."""
     not_checked: tuple[str, ...] = ()
     """The checks that could not be made, one sentence each."""
-    registration: RegisteredImage | None = None
+    registration: VerdictRegistration | None = None
     file: FileFacts | None = None
     lookup: Lookup | None = None
     """The result of the registry search; None if no registry was searched."""

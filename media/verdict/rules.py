@@ -14,7 +14,7 @@ from ..marks.facts import FileFacts, Presence
 from ..matching.chance import describe_false_match_chance
 from .file_signals import check_manifest, check_metadata
 from .registry_signals import check_registry, check_watermark, registry_skipped, unregistered_watermark
-from .results import Confidence, Detection, Finding, RegisteredImage, Signal, SignalResult
+from .results import Confidence, Detection, Finding, Signal, SignalResult, VerdictRegistration
 from .wording import sentence
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ def make_verdict(file: FileFacts, lookup: Lookup | NoLookup, *, not_checked: Ite
         notes += (note,)
     registration = None
     if primary is not None and primary.story is not None:
-        registration = RegisteredImage.of(primary.story, primary.result)
+        registration = VerdictRegistration.of(primary.story, primary.result)
     return replace(
         found, notes=notes, not_checked=omitted, registration=registration, file=file, lookup=lookup
     )
