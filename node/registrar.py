@@ -239,7 +239,7 @@ def _write_archive(content: bytes, file: Path) -> None:
         with open_zip(BytesIO(content), max_members=FILES_MAX) as archive:
             members = list_members(archive)
     except ArchiveUnreadable as error:
-        raise UsageError("archive", expected=error.expected, got=error.got) from error
+        raise UsageError("archive").because(error) from error
     if any(is_archive_name(path) for path, _ in members):
         raise UsageError("the archive contains another archive", advice="put the images directly into it")
     if sum(member.file_size for _, member in members) > UNPACKED_BYTES_MAX:

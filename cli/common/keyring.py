@@ -111,6 +111,6 @@ def public_key(data_dir: DataDir, text: str) -> bytes:
         except ValueError:
             return ledger_key_info(data_dir, text).public
         except DecodeError as error:
-            raise UsageError(f"public key {text}", expected=error.expected, got=error.got) from error
+            raise UsageError(f"public key {text} is invalid: it must be {error.expected}") from error
         return public
     return ledger_key_info(data_dir, text).public

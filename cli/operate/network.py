@@ -252,7 +252,7 @@ def _params(
         try:
             change: dict[str, Any] = {field: parse_param(field, value.strip())}
         except DecodeError as error:
-            raise UsageError(f"--param {name}", expected=error.expected, got=error.got) from error
+            raise UsageError(f"--param {name} must be {error.expected}, not {error.got}") from error
         params = replace(params, **change)
     try:
         check_new_params(params)

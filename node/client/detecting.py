@@ -68,7 +68,7 @@ class Detector:
                 data, self._look_up, in_thread, trust=self.trust, trustmarks=self.trustmarks
             )
         except ImageRejected as error:
-            return _unreadable(name, UsageError(name, expected=error.expected, got=error.got))
+            return _unreadable(name, UsageError(name).because(error))
         needs_node = (
             self.unreachable and found.finding is Finding.CANNOT_TELL and not isinstance(image, ImageRejected)
         )

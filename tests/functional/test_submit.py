@@ -128,7 +128,7 @@ def test_a_folder_as_people_keep_it_has_one_receipt(node: ApiThread, tmp_path: P
     with Image.open(io.BytesIO(make_picture(5, side=64).data)) as picture:
         picture.save(path / "photo.jpg")
     code, err = failure(capsys, *submit(path))
-    assert (code, "cut.png: expected a complete image" in err) == (3, True)
+    assert (code, "cut.png: the image is damaged or incomplete" in err) == (3, True)
     node.node.blocks_after_submit = 1
     receipt = output(capsys, *submit(path, "--skip-damaged", "--wait", "1"))
     assert [item["images"] for item in receipt["parts"]] == [3, 1]
@@ -325,7 +325,7 @@ def test_bad_input_is_one_clear_line(data_dir: Path, tmp_path: Path, capsys: Cap
     (tmp_path / "cut" / "a.png").write_bytes(make_picture(1).data[:50])
     for arguments, message in (
         (submit(tmp_path / "empty"), "contains no image"),
-        (submit(tmp_path / "cut"), "a.png: expected a complete image"),
+        (submit(tmp_path / "cut"), "a.png: the image is damaged or incomplete"),
         (submit(tmp_path / "missing"), "missing does not exist"),
         (["submit"], "--batch PATH or --resume"),
         (["submit", "--resume", "--dry-run"], "--dry-run cannot be used with --resume"),

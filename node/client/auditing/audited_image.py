@@ -32,7 +32,7 @@ def read_image(data: bytes, name: str) -> AuditedImage:
     try:
         return examine_image(data, name)
     except ImageRejected as error:
-        raise UsageError(name, expected=error.expected, got=error.got) from error
+        raise UsageError(name).because(error) from error
 
 
 def read_small(files: Sequence[tuple[str, bytes]]) -> list[AuditedImage | UsageError]:

@@ -1,18 +1,20 @@
 """The client's exceptions: `ClientError` and its subclasses, each with the exit code that a command ends with."""
 
-from typing import Final
+from typing import Any, Final, Self
 
 from ....consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 - exported
 from ....consensus.base.exit_codes import ReportedError, format_error, truncate
 
 GOT_CHARACTERS_MAX: Final = 1_000
 """An error's `got` text is cut to this length, because it may be the content of an arbitrary file."""
+_REASON_CHARACTERS_MAX: Final = 300
 
 
 class ClientError(ReportedError):
     """Base class of the errors that the client raises. `advice` says what the user can do about one."""
 
     exit_code = ExitCode.FAILED
+    _is_sentence = False
 
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
@@ -24,7 +26,16 @@ class ClientError(ReportedError):
         self.got = truncate(got, GOT_CHARACTERS_MAX) if isinstance(got, str) else got
         self.advice = advice
 
+    def because(self, cause: Any) -> Self:
+        """Append the message of a rejected image or archive. Its `expected` and `got` are kept, but not printed."""
+        self.message += f": {truncate(cause.message, _REASON_CHARACTERS_MAX)}"
+        self.expected, self.got = cause.expected, truncate(cause.got, _REASON_CHARACTERS_MAX)
+        self._is_sentence = True
+        return self
+
     def __str__(self) -> str:
+        if self._is_sentence:
+            return format_error(self.message, None, None, self.advice)
         return format_error(self.message, self.expected, self.got, self.advice)
 
 

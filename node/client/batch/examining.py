@@ -100,7 +100,7 @@ def _examine(file: _File) -> ImageFacts | BatchRejected:
             pixels = decode_image(file.data)
             return _facts(file, pixels, perceptual_hash(pixels))
     except ImageRejected as error:
-        return BatchRejected(file.what, expected=error.expected, got=error.got)
+        return BatchRejected(file.what).because(error)
 
 
 def _facts(file: _File, pixels: Pixels, look: bytes) -> ImageFacts:

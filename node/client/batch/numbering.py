@@ -138,7 +138,7 @@ def _code_of(
     try:
         code = read_code(data, decode_image(data))
     except ImageRejected as error:  # the file changed after it was first read
-        raise BatchRejected(source.describe(image.name), expected=error.expected, got=error.got) from error
+        raise BatchRejected(source.describe(image.name)).because(error) from error
     return code, NOT_CONFIRMED if code is None and by_name is not None else None
 
 

@@ -52,7 +52,7 @@ def open_archive(path: Path, file: IO[bytes]) -> Iterator[ZipSource]:
     try:
         archive = open_zip(file, max_members=source.FILES_MAX)
     except ArchiveUnreadable as error:
-        raise BatchRejected(str(path), expected=error.expected, got=error.got) from error
+        raise BatchRejected(str(path)).because(error) from error
     with archive:
         yield ZipSource(path, archive, size_bytes=size)
 

@@ -421,7 +421,7 @@ def _client_errors() -> Iterator[None]:
     except MarkError as error:
         raise _converted(UsageError, error) from error
     except ImageRejected as error:
-        raise UsageError("The image cannot be registered", expected=error.expected, got=error.got) from error
+        raise UsageError("The image cannot be registered").because(error) from error
 
 
 def _converted(kind: type[UsageError | RefusedError], error: MarkError) -> UsageError | RefusedError:

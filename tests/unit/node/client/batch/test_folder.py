@@ -248,7 +248,10 @@ def test_images_that_cannot_be_registered_are_all_named_at_once(tmp_path: Path) 
             read_batch(source)
         told = raised.value.diagnostics()
         assert all(f"{source}/{name}" in told for name in ("cut.png", "wide.png", "text.jpg"))
-        assert f"{source}/wide.png: expected 1 to 16384 pixels a side" in told
+        assert (
+            f"{source}/wide.png: the image's size is not supported: it must have 1 to 16384 pixels a side"
+            in told
+        )
         assert "--skip-damaged" in told
         batch = read_batch(source, skip_damaged=True)
         assert batch.names == ("good.png",)
@@ -258,7 +261,7 @@ def test_images_that_cannot_be_registered_are_all_named_at_once(tmp_path: Path) 
 def test_one_damaged_image_is_told_with_its_reason(tmp_path: Path) -> None:
     (tmp_path / "cut.png").write_bytes(make_png(1)[:90])
     for skip in (False, True):
-        with pytest.raises(BatchRejected, match=r"cut\.png: expected a complete image"):
+        with pytest.raises(BatchRejected, match=r"cut\.png: the image is damaged or incomplete"):
             read_batch(tmp_path, skip_damaged=skip)
 
 
