@@ -59,12 +59,12 @@ class OpenBatch:
     around: dict[bool, Around] = field(default_factory=dict)
     """The shared parts of proof files for records not in `named`, keyed by whether a checkpoint chain was requested."""
     _tree: Tree | None = None
-    _tree_lock: Lock = field(default_factory=Lock, compare=False)
+    _growing: Lock = field(default_factory=Lock, compare=False)
 
     @property
     def tree(self) -> Tree:
         """The Merkle tree over the records. It is computed on first use, while other threads wait."""
-        with self._tree_lock:
+        with self._growing:
             if self._tree is None:
                 self._tree = self.records.tree()
             return self._tree
