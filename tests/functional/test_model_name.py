@@ -115,9 +115,15 @@ def test_a_model_that_would_not_be_registered_is_refused(
 
 
 @pytest.mark.parametrize(
-    "fields",
-    [{"name": " "}, {"name": "a\x1b[2J"}, {"name": "\udcff"}, {"version": "1" * 65}, {"weights": b"short"}],
+    "fields, words",
+    [
+        ({"name": " "}, "cannot be used"),
+        ({"name": "a\x1b[2J"}, "cannot be used"),
+        ({"name": "\udcff"}, "cannot be used"),
+        ({"version": "1" * 65}, "cannot be used"),
+        ({"weights": b"short"}, "weights has 5 bytes, but a SHA-256 has 32"),
+    ],
 )
-def test_a_model_checks_its_fields(fields: dict) -> None:
-    with pytest.raises(MarkError, match="cannot be used"):
+def test_a_model_checks_its_fields(fields: dict, words: str) -> None:
+    with pytest.raises(MarkError, match=words):
         Model(**{"name": "sdxl", **fields})
