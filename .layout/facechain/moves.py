@@ -442,6 +442,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "ARCHIVE_STARTS": "media.files.archive:ARCHIVE_STARTS",
         "NestedSource": "media.files.containers:NestedSource",
     },
+    "node.api.handlers.near_duplicates": {"NearDuplicates": "VisualSearch"},
     "node.client.auditing.audit": {
         "LOOKS_ASKED": "media.matching.candidates:NOMINATED_MAX",
         "Likeness": "media.verdict.lookup:Candidate",

@@ -57,6 +57,8 @@ class Candidate:
     """The largest `distance` that counts as a match."""
     change: str = ""
     """The query transform under which the hashes matched, such as `mirrored`."""
+    height: int = 0
+    """The height of the registration's block, if a node found the candidate on its own chain; otherwise 0."""
     recomputed: bool = False
     """Whether the client computed `distance` from the registered file, instead of taking it from the node."""
     has_watermark: bool = False

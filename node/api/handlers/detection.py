@@ -158,18 +158,7 @@ class _OwnRegistry:
         if self.image.pixels is None:
             return VisualSearch()
         readings = await self.context.uploads.work(self.image.readings)
-        found = await search_near_duplicates(self.context, self.image.pixels, readings)
-        if (near := found.best) is None:
-            return VisualSearch(images=found.scanned)
-        best = Candidate(
-            pixel_hash=near.pixel_hash,
-            file_hash=near.file_hash,
-            comparison=near.comparison,
-            distance=near.distance,
-            threshold=near.threshold,
-            change=near.change,
-        )
-        return VisualSearch(best=best, images=found.scanned)
+        return await search_near_duplicates(self.context, self.image.pixels, readings)
 
     async def compare(self, candidate: Candidate) -> Comparison | None:
         if self.image.pixels is None:

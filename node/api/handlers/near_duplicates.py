@@ -6,53 +6,25 @@ Candidates are selected by perceptual hash, and then confirmed by comparing pixe
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from ....media.matching.candidates import NOMINATED_MAX, choose
 from ....media.matching.comparison import Comparison, compare_file
 from ....media.pixels.image import Pixels
 from ....media.pixels.query_transforms import Reading
-from ...blocks.index import RecordPlace
+from ....media.verdict.lookup import Candidate, VisualSearch
 from ...blocks.likeness import Wanted
 from ..base.snapshot import Snapshot
 from ..views.images import near_looks
 from .context import ApiContext
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Candidate:
-    """A registered image whose perceptual hash is near that of a query."""
-
-    place: RecordPlace
-    distance: int
-    change: str
-    """The query transform that matched, or an empty string if the image matched unchanged."""
-    threshold: int
-    pixel_hash: bytes
-    file_hash: bytes
-    comparison: Comparison | None = None
-    """The result of comparing pixels with the query, or None if this node has no copy of the image."""
-
-    @property
-    def height(self) -> int:
-        """Height of the block that registers the candidate image."""
-        return self.place.height
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NearDuplicates:
-    """The best visual match on the chain, if any, and the number of images searched."""
-
-    best: Candidate | None = None
-    scanned: int = 0
-
-
 async def search_near_duplicates(
     context: ApiContext, pixels: Pixels, readings: Sequence[Reading]
-) -> NearDuplicates:
+) -> VisualSearch:
     """Find candidates by the perceptual hashes of an image's query transforms, and compare their pixels with it."""
     if not readings:
-        return NearDuplicates()
+        return VisualSearch()
     nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
 
     async def examine(item: Candidate) -> Candidate:
@@ -61,7 +33,7 @@ async def search_near_duplicates(
         )
         return replace(item, comparison=comparison)
 
-    return NearDuplicates(best=await choose(nominated, examine), scanned=scanned)
+    return VisualSearch(best=await choose(nominated, examine), images=scanned)
 
 
 async def compare_registered(
@@ -90,7 +62,7 @@ def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Can
             record, reading = batch.records[near.place.record], readings[near.wanted]
             candidates.append(
                 Candidate(
-                    place=near.place,
+                    height=near.place.height,
                     distance=near.distance,
                     change=reading.change.value,
                     threshold=reading.match_distance,
