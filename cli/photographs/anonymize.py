@@ -88,8 +88,8 @@ def anonymize(
 ) -> None:
     """Write copies of photographs with synthetic faces in place of the real ones, and without metadata.
 
-    A face that cannot be aligned gets a solid fill. Faces can be missed: check the contact sheet before you publish. Hair,
-    body, clothes and the place stay recognisable, and large portraits look blurred.
+    A face that cannot be replaced convincingly is covered with grey, and the output says why. Faces can be missed: check
+    the contact sheet before you publish. Hair, body, clothes and the place stay recognisable.
 
     `facechain submit --batch` registers the folder of results privately. The command is also spelled `anonymise`.
     """
@@ -175,7 +175,10 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
     return {
         "image": file.source,
         "result": str(file.result),
-        "faces": [{"box": list(face.box), "replaced": face.is_replaced} for face in file.faces],
+        "faces": [
+            {"box": list(face.box), "replaced": face.is_replaced, "fill_reason": face.fill_reason}
+            for face in file.faces
+        ],
         "marked": file.is_marked,
         "from_earlier_run": file.is_from_earlier_run,
         "notes": list(file.notes),
@@ -183,9 +186,12 @@ def _file_json(file: AnonymizedFile) -> dict[str, Any]:
 
 
 def _outcome(file: AnonymizedFile) -> str:
+    from ...media.anonymization.fill_reasons import explain_fills
+
     replaced = sum(face.is_replaced for face in file.faces)
-    counts = ((replaced, "replaced"), (len(file.faces) - replaced, "covered with grey"))
-    return ", ".join(f"{_counted(count, 'face')} {how}" for count, how in counts if count) or "no face found"
+    phrases = [f"{_counted(replaced, 'face')} replaced"] if replaced else []
+    phrases += explain_fills(face.fill_reason for face in file.faces if not face.is_replaced)
+    return ", ".join(phrases) or "no face found"
 
 
 def _counted(count: int, noun: str) -> str:

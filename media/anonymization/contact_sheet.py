@@ -12,12 +12,10 @@ from html import escape
 from typing import Final
 from urllib.parse import quote
 
+from .fill_reasons import explain_fills
 from .record import Entry
 
-LIMITS: Final = (
-    "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names. "
-    "New faces have 64 x 64 pixels, so large portraits look blurred."
-)
+LIMITS: Final = "Hair, ears, body, clothes, text and the place stay recognisable, and so do file names."
 
 _HEAD: Final = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
@@ -67,8 +65,9 @@ def contact_sheet(images: Mapping[str, Entry], unrecorded: Sequence[str] = ()) -
 
 def figure(name: str, entry: Entry | None) -> bytes:
     """Return the HTML for one image, with a frame around each face that its entry lists."""
-    address, frames = f"./{quote(os.fsencode(name))}", ""
+    address, frames, fills = f"./{quote(os.fsencode(name))}", "", ""
     if entry is not None:
+        fills = "".join(f"<br>{phrase}" for phrase in explain_fills(reason for _, reason in entry.fills))
         frames = (
             f'<svg viewBox="0 0 {entry.width} {entry.height}" preserveAspectRatio="none" aria-hidden="true">'
             f"{''.join(_frames(entry))}</svg>"
@@ -76,7 +75,7 @@ def figure(name: str, entry: Entry | None) -> bytes:
     tag = "figure" if entry is None or entry.has_faces else 'figure class="no-face"'
     return (
         f'<{tag}><a href="{address}"><img src="{address}" alt="{escape(name)}" loading="lazy">'
-        f"{frames}</a><figcaption>{escape(name)}</figcaption></figure>\n"
+        f"{frames}</a><figcaption>{escape(name)}{fills}</figcaption></figure>\n"
     ).encode(errors="replace")
 
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import cmath
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import cv2
 import numpy as np
@@ -19,9 +19,8 @@ import numpy as np
 from ..pixels.limits import ImageRejected
 from .alignment import LANDMARKS, Array, Box, Placement, enclosing
 from .face_crop import SIDE
-
-Network: TypeAlias = Callable[[Array], Array]
-"""From an RGB image to one row for each face: left, top, width, height, five landmarks as x and y, and the confidence."""
+from .fill_reasons import FillReason
+from .quality import Network as Network  # noqa: PLC0414 - released under this path
 
 SMALLEST_SIDE: Final = 200
 """The image is shrunk to a half, a sixth, an eighteenth and so on, until its shorter side is at most this."""
@@ -54,7 +53,9 @@ BOX_HEIGHT: Final = 49
 SCALE_MIN: Final = 0.1
 """A smaller mask could fall between the pixels of the image."""
 NOSE_OFFSET_MAX: Final = 10
-"""Pixels of the crop that the nose may lie beside the middle. The mask does not cover the cheek of a face in profile."""
+"""A face is in profile if its nose is more than this many pixels of the crop beside the middle."""
+RIVAL_MARGIN: Final = 0.05
+"""Two detections of one face whose confidences differ by less than this are equally credible."""
 FILL_MARGIN: Final = 0.1
 """Share of a box's size by which a solid fill exceeds it on each side."""
 
@@ -70,7 +71,11 @@ class Face:
     box: Box
     """What a solid fill covers."""
     placement: Placement | None
-    """Of its aligned crop; None when it cannot be aligned."""
+    """Where its aligned crop lies in the image; None if the face is to be covered."""
+    fill_reason: FillReason = FillReason.UNCERTAIN
+    """Why `placement` is None. It has no meaning otherwise."""
+    profile_placement: Placement | None = None
+    """For a face in profile, the placement to use if the model can paint profiles."""
 
 
 class Detector(Protocol):
@@ -158,17 +163,28 @@ class _Candidate:
         is_doubtful = self.is_cut or self.confidence < SURE
         return is_doubtful and self.height < other.height and reach < 0.4 * other.height
 
+    def is_cut_off(self, image: Array) -> bool:
+        """Return whether an eye, the nose or a corner of the mouth lies outside the image."""
+        points, (height, width) = self.landmarks(), image.shape[:2]
+        return bool(
+            ((points.real < -1) | (points.real > width) | (points.imag < -1) | (points.imag > height)).any()
+        )
+
     def may_be_face(self) -> bool:
         """Tell whether it is filled if the second check fails. Turned views give many more false detections."""
         return self.confidence >= (FILLED if cmath.phase(self.view.step) == 0 else FILLED_IF_TURNED)
 
 
 class FaceSearch:
-    """A detector."""
+    """A `Detector` that runs a network for upright faces on scaled and rotated views of the image.
 
-    def __init__(self, network: Network, *, name: str) -> None:
+    With `checks_results`, the network also judges each new face, so it must recognise painted faces.
+    """
+
+    def __init__(self, network: Network, *, name: str, checks_results: bool = False) -> None:
         self.network = network
         self.name = name
+        self.checks_results = checks_results
 
     def find(self, image: Array) -> Sequence[Face]:
         """Return the faces of an RGB image, each once."""
@@ -178,18 +194,20 @@ class FaceSearch:
             return not any(candidate.is_same(other) or candidate.is_part_of(other) for other in kept)
 
         doubtful = []
-        for found in sorted(self._candidates(image), key=lambda item: (item.is_cut, -item.confidence)):
+        candidates = sorted(self._candidates(image), key=lambda item: (item.is_cut, -item.confidence))
+        for found in candidates:
             if is_new(found):
                 checked = self._check(image, found)
                 if checked is None:
                     doubtful.append(found)
                 elif is_new(checked):
                     kept.append(checked)
-        faces = [_face(image, found, is_confirmed=found.is_upright()) for found in kept]
+        cut_off = [item for item in candidates if item.is_cut_off(image)]
+        faces = [_face(image, found, cut_off, is_confirmed=found.is_upright()) for found in kept]
         for found in doubtful:
             if found.may_be_face() and is_new(found):
                 kept.append(found)
-                faces.append(_face(image, found, is_confirmed=False))
+                faces.append(_face(image, found, cut_off, is_confirmed=False))
         return faces
 
     def _candidates(self, image: Array) -> list[_Candidate]:
@@ -240,12 +258,22 @@ class FaceSearch:
         return max(filter(found.is_same, seen), key=lambda item: item.confidence, default=None)
 
 
-def _face(image: Array, found: _Candidate, *, is_confirmed: bool) -> Face:
-    placement = found.placement()
-    nose = placement.to_crop(found.landmarks())[2]
-    is_frontal = abs(nose.real - LANDMARKS[2].real) <= NOSE_OFFSET_MAX
+def _face(image: Array, found: _Candidate, cut_off: Sequence[_Candidate], *, is_confirmed: bool) -> Face:
+    """Decide whether a detection can be replaced.
+
+    The network may read the upper half of a face as a whole face that is upside down. So a face also counts as cut off if
+    an equally credible detection of it is among `cut_off`.
+    """
     corners = found.centre + (_corners(found.row, found.view) - found.centre) * (1 + 2 * FILL_MARGIN)
-    return Face(box=enclosing(corners, image), placement=placement if is_confirmed and is_frontal else None)
+    box, placement = enclosing(corners, image), found.placement()
+    rivals = (item for item in cut_off if item.confidence > found.confidence - RIVAL_MARGIN)
+    if found.is_cut_off(image) or any(map(found.is_same, rivals)):
+        return Face(box=box, placement=None, fill_reason=FillReason.CUT_OFF)
+    if not is_confirmed:
+        return Face(box=box, placement=None)
+    if abs(placement.to_crop(found.landmarks())[2].real - LANDMARKS[2].real) > NOSE_OFFSET_MAX:
+        return Face(box=box, placement=None, fill_reason=FillReason.PROFILE, profile_placement=placement)
+    return Face(box=box, placement=placement)
 
 
 def _corners(row: Array, view: Placement) -> Array:

@@ -136,7 +136,7 @@ def _finished_earlier(
 
     result, entry = folder.read_existing(image, is_result), folder.entries[name]
     faces = [CoveredFace(box=box, is_replaced=True) for box in entry.replaced]
-    faces += [CoveredFace(box=box, is_replaced=False) for box in entry.filled]
+    faces += [CoveredFace(box=box, is_replaced=False, fill_reason=reason) for box, reason in entry.fills]
     return AnonymizedFile(
         source=image.name,
         result=folder.path / name,
@@ -160,6 +160,7 @@ def _write(
         method=folder.method,
         replaced=tuple(face.box for face in done.faces if face.is_replaced),
         filled=tuple(face.box for face in done.faces if not face.is_replaced),
+        fill_reasons=tuple(face.fill_reason or "" for face in done.faces if not face.is_replaced),
     )
     folder.add(image, done.data, entry)
     target = folder.path / image.output_name

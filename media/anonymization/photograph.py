@@ -9,7 +9,7 @@ import numpy as np
 
 from ..pixels.samples import OPAQUE, flatten
 from .bare_image import BareImage, read_bare
-from .detection import Detector, Face
+from .detection import Detector, Face, FaceSearch
 from .painter import FacePainter
 from .replacement import CoveredFace, replace_faces
 
@@ -42,7 +42,10 @@ def anonymize_image(
     painter: FacePainter | None = None,
     rng: np.random.Generator | None = None,
 ) -> AnonymizedImage:
-    """Replace every face of an image with a synthetic one, or with a solid fill where it cannot be aligned.
+    """Replace every face of an image with a synthetic one, or cover it with a solid fill.
+
+    With the detector from `open_detector`, each new face is checked for shape, skin colour and sharpness. A face that
+    fails, or cannot be aligned, is covered, and its `fill_reason` says why.
 
     Args:
         data: the bytes of an image file.
@@ -61,6 +64,7 @@ def anonymize_image(
         painter or shipped_painter(),
         steer=steer,
         rng=rng or np.random.default_rng(),
+        network=detector.network if isinstance(detector, FaceSearch) and detector.checks_results else None,
     )
     if image.alpha is not None:
         image.alpha[kept == 0] = OPAQUE

@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from itertools import chain, repeat
 from typing import Any, Final
 
 from ...consensus.audit.content import REPLACED_FACES_DETAIL
@@ -67,6 +68,14 @@ class Entry:
     def has_faces(self) -> bool:
         """Whether any face was found. If not, the pixels may be the original's, so the image is never registered."""
         return bool(self.replaced or self.filled)
+
+    @property
+    def fills(self) -> list[tuple[Box, str | None]]:
+        """The box of each covered face, with its reason if one was recorded."""
+        return [
+            (box, reason or None)
+            for box, reason in zip(self.filled, chain(self.fill_reasons, repeat("")), strict=False)
+        ]
 
     def line(self, name: str, *, is_first: bool) -> bytes:
         """Encode this entry as one line of the record's `images` object."""

@@ -2,7 +2,7 @@
 
 The order keeps the real faces out of the result. First the steering values are measured. Then all faces are erased from the
 image, at its full resolution. Only then is anything resampled for the painting network, so no real pixel can reach it across
-the edge of a mask or from a neighbouring face.
+the edge of a mask or from a neighbouring face. A new face that fails the checks in `quality` gives way to a solid fill.
 """
 
 from __future__ import annotations
@@ -17,79 +17,141 @@ import numpy as np
 from .alignment import Array, Box, Placement
 from .detection import Face
 from .face_crop import CROP, MARGIN, PADDED_SIDE, SIDE
+from .fill_reasons import FillReason
+from .quality import Network, find_flaw, looks_blurred
 
 if TYPE_CHECKING:
     from .painter import FacePainter
 
 FILL: Final = 96
-"""The grey of a solid fill."""
+"""The grey level of a solid fill."""
 RIM: Final = 0.75
 """Pixels of the crop around the mask that are erased too, so that rounding leaves none of the mask."""
 FEATHER: Final = 2
 """Pixels of the crop, outside the mask, over which the new face fades into the photograph."""
 GREY_SPREAD: Final = 4
 """An image is black and white where the channels of a pixel differ by less than this."""
+DRAWS: Final = 3
+"""New faces that are drawn and checked for one real face before it is covered instead."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CoveredFace:
-    """A face that is gone."""
+    """A face that was removed from an image."""
 
     box: Box
     """Left, top, right and bottom of what was erased, in pixels of the result."""
     is_replaced: bool
-    """False for a solid fill."""
+    """True for a synthetic face, and False for a solid fill."""
+    fill_reason: str | None = None
+    """Why the face got a solid fill, such as `cut-off` or `too-large`; None if it was replaced or no reason is known."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Patch:
     """The part of an image that a new face changes."""
 
+    face: Face
+    aligned: Placement
     placement: Placement
-    """Of the crop with `MARGIN` around it."""
+    """Where the padded crop lies in the image."""
     box: Box
     weight: Array
-    """Of the new face, for each pixel of the box. The real pixel is erased where it is 1."""
+    """The opacity of the new face at each pixel of `box`. The real pixel is erased where it is 1."""
 
     @classmethod
-    def of(cls, placement: Placement, mask: Array, image: Array) -> _Patch:
+    def of(cls, face: Face, placement: Placement, mask: Array, image: Array) -> _Patch:
         padded = placement.padded(MARGIN)
         box = padded.bounds(PADDED_SIDE, image)
         outside = (~mask).astype(np.uint8)
         distance = padded.spread(cv2.distanceTransform(outside, cv2.DIST_L2, cv2.DIST_MASK_PRECISE), box)
-        return cls(placement=padded, box=box, weight=np.clip(1 - (distance - RIM) / FEATHER, 0, 1))
+        weight = np.clip(1 - (distance - RIM) / FEATHER, 0, 1)
+        return cls(face=face, aligned=placement, placement=padded, box=box, weight=weight)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _FaceMaker:
+    """Draws and checks the new faces for an image whose real faces are already erased."""
+
+    image: Array
+    kept: Array
+    painter: FacePainter
+    network: Network | None
+    rng: np.random.Generator
+
+    def make(self, patch: _Patch, surroundings: Array, values: Array) -> Array | FillReason:
+        """Return a padded crop with the first new face that passes the checks, or else the reason to cover the face."""
+        if self.network and looks_blurred(self.image, self.kept, patch.placement):
+            return FillReason.TOO_LARGE
+        for _ in range(DRAWS):
+            crop = _in_colours_of(surroundings, self.painter.model.paint(surroundings, values, self.rng))
+            flaw = find_flaw(crop, self.network) if self.network else None
+            if flaw is None:
+                break
+        return flaw or crop
 
 
 def replace_faces(
-    image: Array, faces: Sequence[Face], painter: FacePainter, *, steer: bool, rng: np.random.Generator
+    image: Array,
+    faces: Sequence[Face],
+    painter: FacePainter,
+    *,
+    steer: bool,
+    rng: np.random.Generator,
+    network: Network | None = None,
 ) -> tuple[tuple[CoveredFace, ...], Array]:
-    """Change an RGB image in place. Return its faces, and a mask that is 255 where real pixels were kept and else 0."""
-    placements = sorted((face.placement for face in faces if face.placement), key=lambda item: item.scale)
-    patches = [_Patch.of(placement, painter.model.mask, image) for placement in placements]
-    fills = [face.box for face in faces if face.placement is None]
+    """Change an RGB image in place. Return its faces, and a mask that is 255 where real pixels were kept and else 0.
+
+    `network` is the detector's network. Without it, new faces are not checked.
+    """
+    patches, covered = [], []
+    for face in faces:
+        if placement := face.placement or (face.profile_placement if painter.model.paints_profiles else None):
+            patches.append(_Patch.of(face, placement, painter.model.mask, image))
+        else:
+            covered.append(CoveredFace(box=face.box, is_replaced=False, fill_reason=face.fill_reason))
+    patches.sort(
+        key=lambda patch: patch.placement.scale
+    )  # larger faces are in front, so they are pasted last
     values = None
     if steer and patches:
-        values = painter.describe(np.stack([placement.cut(image, SIDE) for placement in placements]))
+        values = painter.describe(np.stack([patch.aligned.cut(image, SIDE) for patch in patches]))
 
+    kept = _erase(image, patches, [face.box for face in covered])
+    crops = [_surroundings(image, kept, patch.placement) for patch in patches]
+    if patches and values is None:
+        values = painter.describe(np.stack(crops)[:, *CROP], blind=True)
+    maker = _FaceMaker(image=image, kept=kept, painter=painter, network=network, rng=rng)
+    accepted = []
+    for patch, crop, row in zip(patches, crops, () if values is None else values, strict=True):
+        new = maker.make(patch, crop, row)
+        if isinstance(new, FillReason):
+            box = _union(patch.face.box, _erased_box(patch))
+            covered.append(CoveredFace(box=box, is_replaced=False, fill_reason=new))
+        else:
+            accepted.append((patch, new))
+
+    for fill in covered:
+        _part(image, fill.box)[:], _part(kept, fill.box)[:] = FILL, 0
+    for patch, new in accepted:
+        _paste(image, patch, new)
+        covered.append(CoveredFace(box=_erased_box(patch), is_replaced=True))
+    return tuple(sorted(covered, key=lambda face: face.box)), kept
+
+
+def _erase(image: Array, patches: Sequence[_Patch], boxes: Sequence[Box]) -> Array:
+    """Blacken the faces of an image. Return a mask that is 0 where pixels were erased, and 255 elsewhere."""
     kept = np.full(image.shape[:2], 255, np.uint8)
-    for box in fills:
+    for box in boxes:
         _part(image, box)[:] = _part(kept, box)[:] = 0
     for patch in patches:
         erased = patch.weight == 1
         _part(image, patch.box)[erased] = _part(kept, patch.box)[erased] = 0
+    return kept
 
-    crops = [_surroundings(image, kept, patch.placement) for patch in patches]
-    for box in fills:
-        _part(image, box)[:] = FILL
-    if patches and values is None:
-        values = painter.describe(np.stack(crops)[:, *CROP], blind=True)
-    for patch, crop, row in zip(patches, crops, () if values is None else values, strict=True):
-        _paste(
-            image, patch, _in_colours_of(crop, painter.model.paint(crop, row, rng))
-        )  # larger faces are in front
-    covered = [CoveredFace(box=_erased_box(patch), is_replaced=True) for patch in patches]
-    covered += [CoveredFace(box=box, is_replaced=False) for box in fills]
-    return tuple(sorted(covered, key=lambda face: face.box)), kept
+
+def _union(one: Box, other: Box) -> Box:
+    return min(one[0], other[0]), min(one[1], other[1]), max(one[2], other[2]), max(one[3], other[3])
 
 
 def _part(image: Array, box: Box) -> Array:

@@ -38,7 +38,7 @@ def open_detector(path: Path | str | None = None) -> FaceSearch:
         raise ConfigError(
             f"{file} is not the face detector YuNet", expected=f"SHA-256 {SHA256}", got=digest, hint=_BY_HAND
         )
-    return FaceSearch(_YuNet(weights), name="YuNet 2023mar")
+    return FaceSearch(_YuNet(weights), name="YuNet 2023mar", checks_results=True)
 
 
 class _YuNet:

@@ -1,0 +1,43 @@
+"""Lists the reasons for which a face is covered with a solid fill instead of being replaced."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from enum import StrEnum
+from typing import Final
+
+
+class FillReason(StrEnum):
+    """Why a face was covered. The values appear in JSON output and in `anonymization.json`."""
+
+    UNCERTAIN = "uncertain"
+    PROFILE = "profile"
+    CUT_OFF = "cut-off"
+    TOO_LARGE = "too-large"
+    SKIN_COLOUR = "skin-colour"
+    MALFORMED = "malformed"
+
+
+_EXPLANATIONS: Final[dict[str, str]] = {
+    FillReason.UNCERTAIN: "the detector could not confirm or align the face",
+    FillReason.PROFILE: "this model cannot paint a face in profile",
+    FillReason.CUT_OFF: "the edge of the image cuts the face off",
+    FillReason.TOO_LARGE: "a new face of this size would look blurred; try --stand-ins or a smaller image",
+    FillReason.SKIN_COLOUR: "the new face had an unnatural skin colour",
+    FillReason.MALFORMED: "the new face did not look like an upright face in the right place",
+}
+
+
+def explain_fill(reason: str | None) -> str:
+    """Return a reason in plain words. Records of other versions may have none, or one that is unknown here."""
+    return _EXPLANATIONS.get(reason or "", "no reason is known")
+
+
+def explain_fills(reasons: Iterable[str | None]) -> list[str]:
+    """Return one phrase for each distinct reason, with the number of faces that were covered for it."""
+    counts = Counter(map(explain_fill, reasons))
+    return [
+        f"{count:,} face{'' if count == 1 else 's'} covered with grey ({why})"
+        for why, count in counts.items()
+    ]
