@@ -45,12 +45,12 @@ OnStep = Callable[[str], object]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TrainingRow:
-    """The results of one variant over all its seeds."""
+    """The results of one configuration variant of the ablation study, over all its training seeds."""
 
     variant: str
     overrides: tuple[str, ...]
     distances: tuple[float, ...]
-    """Fréchet distance to held-out people, per seed."""
+    """For each training seed, the Fréchet distance between generated faces and those of held-out people."""
     images_per_second: float
 
     def to_json(self) -> dict[str, object]:
@@ -72,9 +72,9 @@ class ClusterRow:
     space: str
     dimensions: int
     silhouette_here: float | None
-    """Silhouette score in this row's own feature space. It is not comparable between rows."""
+    """Silhouette score in the feature space that was clustered. Scores of different spaces are not comparable."""
     silhouette_pixels: float | None
-    """Silhouette score of the same clusters in the PCA space of the pixels. It is comparable between rows."""
+    """Silhouette score of the clusters in the pixels' PCA space, so that all clusterings are comparable."""
     agreement: float
     """Adjusted Rand index against a reference clustering in the PCA space.
 
@@ -115,7 +115,10 @@ def run_trainings(
     device: Device,
     on_step: OnStep = lambda _: None,
 ) -> list[TrainingRow]:
-    """Train every variant with every seed. Finished runs in `out` that have the same settings are reused."""
+    """Train each of `VARIANTS` once per seed, and measure the resulting generators' Fréchet distances.
+
+    Finished runs in the folder `out` that have the same settings are reused.
+    """
     _, held_out = split_by_identity(faces, holdout_share=options.holdout_share)
     unseen = network.features(held_out.images).pooled
     rows = []
@@ -140,7 +143,10 @@ def run_trainings(
 
 
 def compare_spaces(images: Pixels, network: FeatureNetwork, *, clusters: int) -> list[ClusterRow]:
-    """Cluster images (N, H, W, 3) by principal components, bare pixels, and a network's features."""
+    """Cluster images (N, H, W, 3) in three feature spaces, and return the quality scores for each.
+
+    The spaces are the pixels' principal components, the raw pixels, and the features of `network`.
+    """
     from sklearn.metrics import adjusted_rand_score
     from threadpoolctl import threadpool_limits
 

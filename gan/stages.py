@@ -33,10 +33,10 @@ _STATEMENT_ID = re.compile(r"[0-9a-f]{64}")
 
 
 class Submit(Protocol):
-    """Signs and sends one payload; returns the statement id (32 bytes)."""
+    """A callback that signs and submits one provenance record, and returns its 32-byte statement id."""
 
     def __call__(self, payload: Stage, /) -> bytes:
-        """Submit `payload`."""
+        """Sign `payload`, send it to a node, and return its statement id."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,7 +76,7 @@ class StageRecord:
 
     @classmethod
     def from_json(cls, value: Mapping[str, object]) -> StageRecord:
-        """Read a record; anything unexpected is a `StageError`."""
+        """Parse a provenance record from its JSON object. Raise `StageError` if it is invalid."""
         try:
             inputs, details = value["inputs"], value["details"]
             if not isinstance(inputs, list) or not isinstance(details, list):
@@ -100,7 +100,7 @@ def make_details(facts: Mapping[str, object]) -> tuple[tuple[str, str], ...]:
 
 
 def is_statement_id(reference: str) -> bool:
-    """Return whether a reference names a statement on chain rather than a label."""
+    """Return whether an input of a provenance record is a hex statement id rather than another record's label."""
     return _STATEMENT_ID.fullmatch(reference) is not None
 
 
@@ -147,7 +147,7 @@ def read_stages(path: Path) -> tuple[StageRecord, ...]:
 
 
 def anchor(stages: Sequence[StageRecord], submit: Submit) -> dict[str, bytes]:
-    """Submit the records in order; returns the statement id of each label."""
+    """Submit provenance records in order, and return a mapping from each record's label to its statement id."""
     ids: dict[str, bytes] = {}
     for record in extend(stages):
         inputs = tuple(ids[ref] if ref in ids else bytes.fromhex(ref) for ref in record.inputs)

@@ -68,7 +68,10 @@ class LocalEngine:
 
 
 class MarkingEngine:
-    """An engine that delegates rendering, but marks and encodes in this process, so that the signing key stays here."""
+    """Wraps another `Engine` and adds signed provenance metadata to each PNG file.
+
+    The wrapped engine renders. Encoding and signing happen in this process, so workers never get the key.
+    """
 
     def __init__(self, engine: Engine, *, mark: Mark, store: ImageStore | None) -> None:
         self._engine = engine
@@ -79,7 +82,7 @@ class MarkingEngine:
         return self._engine.candidates(blocks)
 
     def encode(self, indices: Sequence[int], images: Pixels, on_done: OnDone) -> EncodedImages:
-        """Mark each file before hashing it, because the marked file is the one that gets registered."""
+        """Encode images as PNG, add provenance metadata, then hash the files and save them in the store, if any."""
         encoded = encode_images(indices, images, on_image=lambda: on_done(1), mark=self._mark)
         if self._store is not None:
             for data in encoded.files:

@@ -1,6 +1,6 @@
 """A release filter that compares people instead of photographs, in dlib's face embedding.
 
-It is calibrated like the filter on pixels, and like that one it keeps its references in memory only.
+It is calibrated like the filter on pixels, and like that one it keeps the training faces in memory only.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from .filter import Floats, ReferenceFilter
 
 FRAMINGS = (CELEBA_CROP, WHOLE_IMAGE)
 FRAMING_PEOPLE = 48
-"""Number of people, with two images each, that `choose_framing` compares."""
+"""Maximum number of people, with two images each, that are used to find the best face crop."""
 
 
 class FaceEmbedder:
@@ -53,7 +53,7 @@ class FaceFilter(ReferenceFilter):
 
 
 def choose_framing(faces: FaceSet) -> Framing:
-    """Return the framing in which two images of one person stand out most from images of different people.
+    """Choose the face crop (`Framing`) with which dlib's embedding best distinguishes the people in `faces`.
 
     Raises:
         FilterError: fewer than two people have two images.

@@ -99,7 +99,7 @@ class Calibration:
     """Share of pairs of photographs of the same person whose similarity reaches the threshold."""
     genuine_pairs: int
     unrelated_rejected: float
-    """Share of unrelated real faces that the filter would reject."""
+    """Share of real faces of people outside the training set that the release filter would reject."""
 
 
 class ReferenceFilter:
@@ -110,7 +110,7 @@ class ReferenceFilter:
     Args:
         training: faces the generator saw.
         held_out: faces of other people, for calibration.
-        false_match_rate: target over impostor pairs; at most `MAX_FALSE_MATCH_RATE`.
+        false_match_rate: target share of different-person pairs that match; at most `MAX_FALSE_MATCH_RATE`.
 
     Raises:
         FilterError: too few people to calibrate with, or a target out of range.
@@ -157,7 +157,7 @@ class ReferenceFilter:
         return embedder, np.concatenate([embedder.embed(images) for images in views])
 
     def _nearest(self, images: Pixels) -> Floats:
-        """Return each image's highest similarity to a training face. It works in blocks, to bound the memory."""
+        """Return each image's highest cosine similarity to any training face."""
         best = [np.empty(0, dtype=np.float32)]
         for start in range(0, len(images), BLOCK):
             points = self._embedder.embed(images[start : start + BLOCK])

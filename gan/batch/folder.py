@@ -137,7 +137,9 @@ def write_batch(
     facts: BatchFacts,
     fill: Callable[[Path], object] = lambda _: None,
 ) -> Path:
-    """Write a batch folder atomically. `fill` may add files before the folder gets its final name.
+    """Write a batch folder atomically at `path`.
+
+    `labels` has each image's cluster number. `fill` is called with the unfinished folder and may add files.
 
     Raises:
         BatchFolderError: `path` exists already, or the batch is empty.

@@ -135,9 +135,10 @@ def _check(
 def _cluster(
     engine: Engine, selection: Selection, options: ProduceOptions, on_progress: Progress, *, is_final: bool
 ) -> tuple[Clustering, EncodedImages | None]:
-    """Cluster the images, and encode them at the same time if possible. Otherwise the second result is None.
+    """Cluster the selected images, and return the clustering with the images encoded as PNG.
 
-    Early encoding requires that the pixels will not change (`is_final`) and that no cluster can be withheld.
+    Encoding runs in parallel with clustering. It is skipped, and the second result is None, if the pixels
+    will still change (`is_final` is false) or if small clusters may be dropped.
     """
     on_progress("cluster", 0, 1)
     clusters = _in_thread(
@@ -154,7 +155,7 @@ def _cluster(
 def _embed_watermarks(
     selection: Selection, seed: bytes, watermarks: Watermarks, on_progress: Progress
 ) -> tuple[Selection, int]:
-    """Embed each image's watermark. Return the new selection and the number of images for which that failed."""
+    """Watermark each selected image. Return the updated selection and the number of images left unwatermarked."""
     images, failed = selection.images.copy(), 0
     for number, index in enumerate(selection.indices):
         try:

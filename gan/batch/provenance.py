@@ -37,7 +37,10 @@ class ProduceOptions:
     duplicate_rms: float = DEFAULT_RMS_LEVELS
     public: bool = True
     model_statement: str | None = None
-    """Hex id of a `training` statement that is already on the chain. If set, the model's records are not repeated."""
+    """Hex id of the generator's `training` statement, if that is already on the chain.
+
+    The batch then links to it instead of submitting the generator's provenance records again.
+    """
 
 
 def describe_batch(
@@ -175,7 +178,7 @@ def clustering_record(clustering: Clustering, options: ClusteringOptions, source
 
 
 def histogram(sizes: NDArray[np.int64]) -> str:
-    """Format cluster sizes as ascending `size:count` pairs, binned if they would not fit into a stage detail."""
+    """Format cluster sizes as ascending `size:count` pairs. Sizes are binned if the text exceeds `MAX_VALUE_BYTES`."""
     values, counts = np.unique(sizes, return_counts=True)
     text = " ".join(f"{size}:{count}" for size, count in zip(values.tolist(), counts.tolist(), strict=True))
     if len(text) <= MAX_VALUE_BYTES:

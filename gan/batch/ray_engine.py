@@ -120,7 +120,7 @@ class _RenderingWorker:
         self._filter = work.make_filter() if work.make_filter is not None else None
 
     def __call__(self, rows: Rows) -> Rows:
-        """Render and filter one micro-batch for each row."""
+        """Render and filter the micro-batches whose numbers are in `rows["block"]`."""
         images = np.stack([self._renderer.render_micro_batch(int(block)) for block in rows["block"]])
         accepted = np.stack([judge(self._filter, part) for part in images])
         return {"block": rows["block"], "images": images, "accepted": accepted}

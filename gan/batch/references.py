@@ -24,7 +24,10 @@ def open_reference_filter(
 def calibrate_filter(
     faces: FaceSet, *, holdout_share: float, false_match_rate: float, kind: str = "pixels"
 ) -> ReferenceFilter:
-    """Calibrate the release filter `kind`. It uses one thread, because parallel sums would differ in the last bits."""
+    """Build and calibrate a release filter, which rejects generated images that resemble a training face.
+
+    `kind` is a key of `FILTERS`. One thread is used, because parallel sums would differ in the last bits.
+    """
     training, held_out = split_by_identity(faces, holdout_share=holdout_share)
     with threadpool_limits(limits=1):
         return FILTERS[kind](training, held_out, false_match_rate=false_match_rate)

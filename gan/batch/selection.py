@@ -14,7 +14,7 @@ from ..errors import FilterError
 from .engine import Engine
 
 MAX_CANDIDATES_PER_IMAGE = 10
-"""Give up when more than this many candidates are needed for each image that is kept."""
+"""Production fails if it has to render more than this many images for each one that it keeps."""
 
 
 Progress = Callable[[str, int, int], None]

@@ -148,9 +148,10 @@ def cluster_images(images: Pixels, *, options: ClusteringOptions, seed: bytes) -
 def merge_small(
     labels: NDArray[np.int64], centroids: Floats, *, least: int
 ) -> tuple[NDArray[np.int64], Floats]:
-    """Drop empty clusters and merge those below `least` members into the nearest, smallest first.
+    """Merge each cluster with fewer than `least` members into the cluster with the nearest centroid.
 
-    Returns labels 0..K-1 without gaps, and the centroids of what is left (weighted means).
+    The smallest is merged first, and empty clusters are dropped. Returns the new labels, numbered from 0
+    without gaps, and the new centroids.
     """
     sizes = np.bincount(labels, minlength=len(centroids)).astype(np.int64)
     target = np.arange(len(centroids))

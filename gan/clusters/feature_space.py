@@ -17,7 +17,7 @@ from ..data.datasets import Pixels
 FIT_SAMPLE = 20_000
 CHUNK_IMAGES = 8_192
 POINTS_IN_MEMORY_BYTES = 256 * 2**20
-"""Projections that are larger than this are kept in a memory-mapped temporary file."""
+"""Size limit for keeping the images' PCA coordinates in memory. Larger arrays go to a temporary file."""
 
 FEW = 4
 """The sparse eigensolver is used if the matrix has at least this many rows for each wanted component."""

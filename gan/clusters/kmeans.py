@@ -26,7 +26,7 @@ CHOICES = (8, 16, 32, 64, 125, 250, 500)
 LEAST_POINTS_PER_CLUSTER = 8
 CHOICE_SAMPLE = 4_000
 KEPT_GAIN = 0.9
-"""`choose_clusters` requires this share of the variance that the largest number of clusters explains."""
+"""An automatically chosen cluster count must explain this share of the variance that the largest choice explains."""
 
 
 class Backend(StrEnum):

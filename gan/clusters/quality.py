@@ -10,7 +10,7 @@ from ..model.latents import derive_seed
 from .clustering import WITHHELD, Clustering
 
 SILHOUETTE_SAMPLE = 5_000
-"""Most points on which the silhouette score is computed, because it compares all pairs."""
+"""Maximum number of points on which the silhouette score is computed, because it compares all pairs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

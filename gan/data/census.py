@@ -57,7 +57,7 @@ class Census:
         return self.pictures + self.tables + self.left_out.total()
 
     def leave(self, kind: str) -> None:
-        """Count one file as left out, for the reason `kind`."""
+        """Count one file of the data set as unused. `kind` is the reason, as it is shown to the user."""
         self.left_out[kind] += 1
 
     def leave_file(self, path: str) -> None:

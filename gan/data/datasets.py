@@ -151,10 +151,10 @@ def open_dataset(path: Path, *, resolution: int | None, progress: Progress | Non
 
 
 def split_by_identity(faces: FaceSet, *, holdout_share: float) -> tuple[FaceSet, FaceSet]:
-    """Split into (training, held out) so that no person is in both.
+    """Split a data set into (training, held-out) faces so that no person is in both.
 
-    A person's side is the hash of the name alone, so it is the same in every run; an image
-    without identity counts as a person of its own.
+    About `holdout_share` of the people are held out. A hash of each person's name decides, so the split is
+    the same in every run. An image without an identity counts as a separate person.
     """
     keys = [who or name for who, name in zip(faces.identities, faces.names, strict=True)]
     held = np.array([_unit_hash(key) < holdout_share for key in keys], dtype=np.bool_)
@@ -170,7 +170,7 @@ def read_entries(path: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the name and bytes of each image and label table in a folder or archive, including nested archives.
 
     Raises:
-        DatasetError: whatever way the archive is broken in, or an entry is larger than its limit.
+        DatasetError: an archive is damaged, or a file exceeds the size limit.
     """
     for file in list_files(path, Census()):
         pure = PurePosixPath(file.path)

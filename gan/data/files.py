@@ -22,10 +22,10 @@ from ..errors import DatasetError
 from .census import LINKED, SPECIAL, SYSTEM, Census
 
 MAX_FILES: Final = FILES_MAX
-"""Most files in a data set's folder or archive."""
+"""Maximum number of files in a data set's folder or archive."""
 
 MAX_ENTRY_BYTES: Final = 128 * 2**20
-"""Largest image file that is read."""
+"""Maximum size of one image file in a data set."""
 
 
 class _FileError(FileRejected, DatasetError):
@@ -116,7 +116,7 @@ def _readable(name: str) -> str:
 
 @contextmanager
 def open_archive(file: IO[bytes], what: str) -> Iterator[zipfile.ZipFile]:
-    """Open a zip archive. If that fails, the `DatasetError` calls it `what`."""
+    """Open a zip archive, or raise `DatasetError`. `what` is the archive's name in the error message."""
     try:
         with open_zip(file, max_members=MAX_FILES) as archive:
             yield archive

@@ -38,7 +38,7 @@ class Intake:
     """Collects and decodes the images of one data set.
 
     Args:
-        resolution: side of the decoded images. None keeps their size, which must be the same for all.
+        resolution: output side length in pixels. None keeps the images' size, which must be the same for all.
         census: counts the files that are used and left out.
         once_anywhere: if true, the same image under any path or in any format is a duplicate. If false, a
             duplicate must have the same bytes and the same path, as in an archive next to its unpacked
@@ -88,7 +88,7 @@ class Intake:
 
     @property
     def has_problems(self) -> bool:
-        """Whether any image was unusable. `frames` then raises an error that names them."""
+        """Whether any image read so far was unusable, for example because it could not be decoded."""
         return bool(self._problems)
 
     def take(self, file: File, side: Side = None) -> bool:
@@ -141,7 +141,11 @@ class Intake:
         return (place for place, other in self._places[content] if None in {side, other} or side == other)
 
     def take_row(self, table: File, number: int, frame: Pixels, side: Side = None) -> bool:
-        """Add an image that is stored as numbers in a table row. Return False if another table has the same image."""
+        """Add the image `frame`, whose pixels were read from row `number` of a CSV table.
+
+        Returns False, and skips the image, if it duplicates one from another table. `side` is True for a
+        training image, False for a test image, and None if that is unknown.
+        """
         content = hashlib.sha256(frame.tobytes()).digest()
         if any(place != table.name for place in self._paths_with(content, side)):
             self._census.leave(COPY)
@@ -173,10 +177,10 @@ class Intake:
             self._progress(len(self._frames))
 
     def frames(self, source: Path) -> Pixels:
-        """Return all decoded images as one array.
+        """Return all decoded images as one array. `source` is the data set's path, for error messages.
 
         Raises:
-            DatasetError: there is none, or some could not be decoded; each of them is named.
+            DatasetError: the data set has no images, or some could not be decoded. The message names them.
         """
         if len(self._problems) == 1:
             raise DatasetError(self._problems[0][1])

@@ -20,7 +20,10 @@ UNDECISIVE: Final = frozenset({FILES, "source"})
 
 
 def find_fault(known: Mapping[str, object], faces: FaceSet) -> str | None:
-    """Return a sentence if the run's training and held-out split of this data set may overlap, otherwise None."""
+    """Return a warning if a training run may have trained on faces that it held out, and None if not.
+
+    `known` is the content of the run's `dataset.json`. `faces` is the data set as it is read now.
+    """
     digest = str(known.get("digest", ""))
     run = "this run" if FILES in known else "this run of release 0.1.0"
     copies = faces.census.left_out[COPY]

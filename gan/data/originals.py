@@ -23,7 +23,7 @@ That is about 7 grey levels for a face, and 0 for an image of one colour.
 """
 
 NAMESAKES_MAX: Final = 4
-"""Most images that are remembered per file name. If numbering restarts for each person, thousands share a name."""
+"""Maximum number of same-named images kept for duplicate checks. Thousands of images can share a file name."""
 
 
 class Originals:

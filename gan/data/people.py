@@ -41,7 +41,7 @@ NAME_ENDS: Final = " _.-"
 """Characters that separate a person's name from the rest of a file or folder name."""
 
 MOST_OF_A_PERSON: Final = 500
-"""Folders with more images than this on average are not taken for people, even if each numbers its files from 1."""
+"""Maximum mean number of images per folder at which each folder may still be assumed to hold one person."""
 
 
 class People:
@@ -152,10 +152,10 @@ def _by_names_of_files(paths: Sequence[str]) -> list[str]:
 
 
 def _by_numbering(paths: Sequence[str]) -> list[str]:
-    """Return each image's folder name as its person if file numbering restarts in each folder, otherwise "" for all.
+    """Guess each image's person from its folder name, if file numbering restarts in each folder.
 
-    If the parent folders differ too, either level may be the people (`Ann/summer`, `aligned/Ann`), so neither
-    is used.
+    Without such numbering, every result is "". The same applies if the parent folders differ too, because
+    either level could then name the people (`Ann/summer`, `aligned/Ann`).
     """
     places = [PurePosixPath(path) for path in paths]
     people = {place.parent.name for place in places}

@@ -38,7 +38,7 @@ MAX_SOURCE_PIXELS: Final = 4096 * 4096
 """Images with more pixels are shrunk by an integer factor before they are cropped and resized."""
 
 MAX_DECODER_BYTES: Final = 512 * 2**20
-"""Most memory that decoding one image may use, not counting the file itself."""
+"""Maximum memory that decoding one image may use, not counting the file itself."""
 
 PIXEL_BYTES: Final = 4
 """Bytes of memory that Pillow uses per pixel."""
@@ -120,7 +120,11 @@ def _decode(name: str, image: ImageFile, resolution: int | None) -> Image.Image:
 
 
 def _shrunk(image: Image.Image, factor: int) -> Image.Image:
-    """Shrink an image to RGB in strips. Pillow cannot shrink palette or 16-bit images, and would copy one with alpha."""
+    """Return an RGB copy of `image` with its width and height divided by `factor`.
+
+    It works in strips to save memory. Pillow cannot shrink palette or 16-bit images directly, and would make
+    a full copy of an image with an alpha channel.
+    """
     width, height = image.size
     small = Image.new("RGB", (math.ceil(width / factor), math.ceil(height / factor)))
     for row in range(0, small.height, STRIP_ROWS):

@@ -38,10 +38,10 @@ class Rows(Generic[Value]):
 
 
 def fill_gaps(table: Rows[Value], paths: Sequence[str], found: list[Value | None]) -> None:
-    """Replace each None in `found` with the value of a table row that matches the image's path loosely.
+    """Fill in missing labels from table rows whose file path matches an image's path only approximately.
 
-    A table applies to its own folder and the subfolders. If it names no file there, it applies to the whole
-    data set.
+    `found` has one label or None for each of `paths`, and is changed in place. A table applies to its own
+    folder and the subfolders. If it names no file there, it applies to the whole data set.
     """
     present = set(paths)
     spelled = set(map(same_name, paths))
@@ -62,7 +62,11 @@ def fill_gaps(table: Rows[Value], paths: Sequence[str], found: list[Value | None
 
 
 def _unique_match(rows: Mapping[str, list[tuple[str, Value]]], path: str) -> Value | None:
-    """Return the value of the rows whose path is a suffix of `path`, or the reverse. Return None if they disagree."""
+    """Look up the label of the image at `path` in table rows that are grouped by file name.
+
+    A row matches if one of the two paths ends with the other. Returns None if no row matches, or if the
+    matching rows disagree.
+    """
     values = {
         value
         for row, value in rows.get(_file_name(path), ())

@@ -24,7 +24,7 @@ SAMPLE_BYTES: Final = 2**16
 """Number of bytes at the start of a table that are searched for its header."""
 
 TITLE_ROWS: Final = 20
-"""Most rows that may precede a table's header row."""
+"""Maximum number of rows that may precede a table's header row."""
 
 SHOWN_BYTES: Final = 40
 """Number of bytes that an error message shows on each side of an undecodable byte."""

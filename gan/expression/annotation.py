@@ -17,10 +17,10 @@ from .sources import batch_file_hashes, open_images
 
 
 def annotate_batch(folder: Path, loaded: LoadedClassifier, device: Device) -> ExpressionTable:
-    """Write `expressions.jsonl` into a batch folder; one that is there is replaced.
+    """Predict the expression of each image in a batch folder, and write or replace its `expressions.jsonl`.
 
     Raises:
-        DatasetError: the images are not those of the manifest.
+        DatasetError: the folder's images differ from those that its manifest lists.
     """
     faces = open_images([folder], resolution=loaded.config.classifier.resolution)
     check_whole(folder, faces)

@@ -43,8 +43,8 @@ class LoadedClassifier:
     def require_data(self, digest: str, *, of: str) -> None:
         """Raise `ConfigError` unless the classifier was trained on the data set with this digest.
 
-        A file records only one data set, and `evaluate` uses it to detect images that selected the
-        checkpoint.
+        `of` names the run or classifier that `digest` comes from, for the error message. A classifier's file
+        records only one data set, which `evaluate` needs in order to recognise the validation images.
         """
         if self.training_digest != digest:
             raise ConfigError(f"{self.path} was trained on other data than {of}")

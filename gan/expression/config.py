@@ -36,29 +36,29 @@ class Optimizer(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClassifierConfig:
-    """Shape of the classifier.
+    """The architecture of the expression classifier.
 
-    A grey image of side `resolution` enters as its central `crop`; a strided stem and the residual blocks of
-    each width lead to `features` channels, where the paper's head begins.
+    The network sees the central `crop` of a greyscale image. A strided convolution and residual blocks
+    compute `features` channels, which the classification head of the PPSA-GAN paper turns into class scores.
     """
 
     resolution: int
-    """Side of the preprocessed greyscale images, in pixels."""
+    """Side length of the preprocessed greyscale images, in pixels."""
     crop: int
-    """Side of the central crop that the network sees, in pixels."""
+    """Side length of the central crop that the network sees, in pixels."""
     stem: int
     widths: tuple[int, ...]
-    """Channels of the residual blocks; every block but the first halves the side."""
+    """Number of channels in each residual block. Every block but the first halves the height and width."""
     features: int
     """Number of channels that the classifier's head receives (512 in the paper)."""
     module: int
-    """Channels of the head's convolution module."""
+    """Number of channels of the convolution in the classifier's head."""
     hidden: int
     """Width of the first of the two fully connected layers."""
     dropout: float
     trunk: Trunk = Trunk.PLAIN
     enlarged: int = 0
-    """Side in pixels to which the crop is upscaled for the network, or 0 for no upscaling."""
+    """Side length in pixels to which the crop is upscaled for the network, or 0 for no upscaling."""
 
     def __post_init__(self) -> None:
         if not self.crop <= self.view <= MAX_ENLARGED:
@@ -89,12 +89,12 @@ class ClassifierConfig:
 
     @property
     def view(self) -> int:
-        """Side of the network's input."""
+        """Side length of the network's square input, in pixels."""
         return self.enlarged or self.crop
 
     @property
     def last_side(self) -> int:
-        """Side of the feature map that the head pools."""
+        """Height and width of the last feature map, before the classifier's head pools it."""
         side = (self.view + 3) // 4 if self.trunk is Trunk.RESNET18 else (self.view + 1) // 2
         for _ in self.widths[1:]:
             side = (side + 1) // 2
@@ -128,11 +128,11 @@ class ExpressionConfig:
     erase_share: float
     """Share of training images from which a random rectangle is erased."""
     erase_pixels: int
-    """Largest side of the rectangle that data augmentation erases."""
+    """Maximum side length, in pixels, of the rectangle that data augmentation erases."""
     small_crop: int
-    """Side of the smaller, cheaper input that is used until the learning rate starts to fall."""
+    """Side length in pixels of the smaller, cheaper input that is used until the learning rate starts to fall."""
     ema_half_life_images: int
-    """Half-life of the averaged weights; 0 switches the average off."""
+    """Half-life of the weights' moving average, in training images. 0 disables averaging."""
     bf16: bool
     seed: int
     optimizer: Optimizer = Optimizer.SGD
@@ -162,7 +162,7 @@ class ExpressionConfig:
         return round(self.total_images * (1.0 - self.decay_share))
 
     def side_at(self, images_seen: int) -> int:
-        """Return the side of the network's input after `images_seen` training images."""
+        """Return the side length in pixels of the network's input after `images_seen` training images."""
         return self.small_crop if images_seen < self.decay_start_images else self.classifier.view
 
     def rate_at(self, images_seen: int) -> float:
@@ -279,7 +279,7 @@ def to_json(config: ExpressionConfig) -> str:
 
 
 def from_json(text: str) -> ExpressionConfig:
-    """Read what `to_json` wrote; unknown or missing fields raise `ConfigError`."""
+    """Parse a configuration from JSON. Unknown or missing fields raise `ConfigError`."""
     try:
         loaded: object = json.loads(text)
     except (ValueError, RecursionError) as error:

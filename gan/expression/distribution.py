@@ -47,7 +47,7 @@ class Distribution:
 
 
 def distribution(probabilities: Probabilities) -> Distribution:
-    """Summarise predictions (N, 7).
+    """Summarise the predicted probabilities (N, 7) of the seven expressions for N images.
 
     Raises:
         DatasetError: there are none.
@@ -74,7 +74,7 @@ def distribution(probabilities: Probabilities) -> Distribution:
 
 
 def _mean(values: NDArray[np.float32]) -> tuple[float, Interval]:
-    """Return the mean of probabilities and its normal 95% interval, which is (0, 1) for a single value."""
+    """Return the mean of probabilities and its 95% confidence interval, which is (0, 1) for a single value."""
     mean = float(values.mean(dtype=np.float64))
     if len(values) < 2:
         return mean, (0.0, 1.0)

@@ -129,7 +129,7 @@ def open_faces(
     Args:
         path: folder, zip or table; classes and splits come from folders (`train/happy/…`), from a `labels.csv` (file,
             name or label, usage), or from FER2013's own tables.
-        resolution: side of the result; other sizes are resized, see `PREPARATION`.
+        resolution: side length in pixels of the returned images; other sizes are resized, see `PREPARATION`.
         need_labels: whether an image without a class is an error; otherwise labels are not looked for.
         progress: called with the number of images decoded so far.
 
@@ -180,7 +180,11 @@ def _side(usage: str) -> Side:
 
 
 def _files(path: Path, census: Census) -> Iterator[File]:
-    """List a data set's files. `path` may be a single table; for FERPlus's votes, FER2013's table is added."""
+    """List the files of an expression data set, which is a folder, a zip archive or a single CSV table.
+
+    FERPlus's table has only labels, so it is followed by the FER2013 pixel table from the same folder, if
+    any.
+    """
     if not path.is_file() or path.suffix.lower() != TABLE_SUFFIX:
         return list_files(path, census)
     table = one_file(path)
@@ -193,7 +197,10 @@ def _files(path: Path, census: Census) -> Iterator[File]:
 def _take_table(
     file: File, intake: Intake, census: Census, labels: dict[int, Label], *, need_labels: bool
 ) -> bool:
-    """Add the images of a pixel table to `intake` and their labels to `labels`. Return False for any other file."""
+    """Read a CSV file that stores one image per row, adding the images to `intake` and their labels to `labels`.
+
+    Returns False if `file` is not such a table.
+    """
     rows = read_faces(file)
     if rows is None:
         return False
@@ -209,7 +216,11 @@ def _take_table(
 
 
 def _labels_of(intake: Intake, labels: Labels, rows: Mapping[int, Label]) -> list[Label]:
-    """Return each image's label: from FERPlus's votes or its own row if it is in a pixel table, else by its path."""
+    """Return the label of each image in `intake`.
+
+    `rows` has the labels of images from CSV pixel tables, by image index. FERPlus's votes override these, if
+    present. All other images are looked up in `labels` by their path.
+    """
     if rows and labels.votes:
         if len(rows) != len(labels.votes):
             raise DatasetError(

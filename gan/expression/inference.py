@@ -41,8 +41,8 @@ def predict(
     """Return the class probabilities (N, 7) of (N, R, R) uint8 images; each row sums to 1.
 
     Args:
-        module: in evaluation mode.
-        images: of the side that the classifier is configured for.
+        module: the classifier, in evaluation mode.
+        images: greyscale faces at the classifier's configured resolution.
         device: where to compute; its bf16 setting is ignored.
         on_images: called with the number of images done since the last call.
     """

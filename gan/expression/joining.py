@@ -13,13 +13,15 @@ from .checkpoints import LoadedClassifier, load_classifier, save_classifier
 
 
 def join_classifiers(paths: Sequence[Path], out: Path, *, small: bool = False) -> LoadedClassifier:
-    """Write the networks of these classifiers into one file, and read it back.
+    """Save the classifiers at `paths` as one ensemble in the file `out`, and return that ensemble.
 
-    The file keeps the first one's configuration and counts the images that all of them saw. `small`: 8 bits a weight.
+    The file keeps the first classifier's configuration and the sum of their training image counts. With
+    `small`, weights are stored in 8 bits.
 
     Raises:
-        CheckpointError: one cannot be read.
-        ConfigError: they are too few or too many, differ in their data or the side of their images, or one is `out`.
+        CheckpointError: a classifier cannot be read.
+        ConfigError: there are too few or too many classifiers, they differ in training data or image size, or
+            `out` is one of the inputs.
     """
     if len(paths) < 2:
         raise ConfigError(f"joining needs at least 2 classifiers, not {len(paths)}")

@@ -72,7 +72,7 @@ class ExpressionClassifier(nn.Module):
         """Move all networks of `other` into this classifier's ensemble.
 
         Raises:
-            ConfigError: they take images of another side, or would be too many.
+            ConfigError: `other` needs another image size, or the ensemble would be too large.
         """
         if other.config.resolution != self.config.resolution:
             raise ConfigError(

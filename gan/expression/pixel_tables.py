@@ -22,7 +22,7 @@ TABLE_SUFFIX: Final = ".csv"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PixelRow:
-    """A face in a table: (H, H) uint8, and its label if the row has one."""
+    """One row of a CSV table of faces: a square greyscale uint8 image, and its label if it has one."""
 
     frame: Pixels
     label: Label | None

@@ -27,7 +27,7 @@ EXPRESSIONS_FILE: Final = "expressions.jsonl"
 MAX_LINE_BYTES: Final = 8192
 DECIMALS: Final = 4
 SUM_TOLERANCE: Final = 0.001
-"""Seven probabilities rounded to four decimals sum to 1 within 0.00035."""
+"""How far an image's seven probabilities may sum from 1. Rounding them causes an error of up to 0.00035."""
 HASH_DIGITS: Final = 64
 
 

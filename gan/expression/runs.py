@@ -62,11 +62,11 @@ class ExpressionRun:
 
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
-        config: decides the weights.
-        faces: the whole data set; trains on usage Training, selects on usage PublicTest.
+        config: the architecture and training settings.
+        faces: the whole data set; its Training split is trained on, and PublicTest selects the checkpoint.
         device: where to compute.
         resume: continue from the newest checkpoint in `folder`.
-        resnet_weights: file of ResNet-18, for a new run that begins with it; None: it is downloaded.
+        resnet_weights: the weights file for a new run with a ResNet-18 backbone. None downloads it.
         parent: classifier or run folder whose weights a new run begins with.
     """
 
@@ -142,7 +142,7 @@ class ExpressionRun:
         stop: Callable[[], bool] = lambda: False,
         checkpoint_images: int = DEFAULT_CHECKPOINT_IMAGES,
     ) -> ExpressionResult:
-        """Train to the end of the schedule, or until `stop`; a checkpoint is written in both cases.
+        """Train for all configured steps, or until `stop()` returns true. A checkpoint is written in both cases.
 
         Raises:
             TrainingDivergedError: the loss is not finite; the last good checkpoint is intact.

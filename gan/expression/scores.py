@@ -53,7 +53,7 @@ class Scores:
 
 
 def score(probabilities: Probabilities, labels: NDArray[np.int64], *, seed: int = 0) -> Scores:
-    """Compare predictions (N, 7) with labels (N,).
+    """Score predicted expression probabilities (N, 7) against the true class numbers (N,).
 
     Raises:
         DatasetError: nothing to compare, or an image has no label.

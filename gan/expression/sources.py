@@ -31,8 +31,8 @@ def open_images(
     """Load the images of all `paths`, in order, as greyscale input for the classifier.
 
     Args:
-        paths: image files, folders, zips; of a produced batch the folder `images`.
-        resolution: side of the result.
+        paths: image files, folders or zip archives. In a batch folder, only `images` is read.
+        resolution: side length in pixels of the returned images.
         progress: called with the number of images decoded since the last call.
 
     Raises:

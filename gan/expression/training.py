@@ -38,7 +38,7 @@ class ExpressionTrainer:
     """Holds the expression classifier, its optimiser and its weight average, and runs training steps.
 
     Args:
-        config: decides the weights.
+        config: the architecture and training settings.
         faces: training images, every one labelled, of the configured resolution.
         device: where to compute.
     """
@@ -77,10 +77,10 @@ class ExpressionTrainer:
             self.average.module.load_state_dict(self.network.state_dict())
 
     def start_from(self, parent: LoadedClassifier) -> None:
-        """Take all weights of a trained classifier, before the first step.
+        """Initialise all weights from the trained classifier `parent`. Call this before the first training step.
 
         Raises:
-            CheckpointError: it joins several networks, or its network has another shape.
+            CheckpointError: `parent` is an ensemble, or has a different architecture.
         """
         shapes = [member.config for member in parent.module.members]
         if shapes != [self.config.classifier]:
@@ -179,10 +179,10 @@ class ExpressionTrainer:
         }
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state`.
+        """Resume training from a saved training state.
 
-        The length of the run and the share in which the learning rate falls may differ from the state's as long as it
-        has not begun to fall in either: up to there both take the same steps.
+        The run's length and `decay_share` may differ from the saved ones, as long as the learning rate has
+        not started to fall under either configuration. Up to that point both take the same steps.
 
         Raises:
             CheckpointError: the state belongs to another configuration.

@@ -35,12 +35,13 @@ def earlier_generator(digest: bytes) -> LoadedGenerator | None:
 
 
 def export_generator(source: Path, folder: Path, *, stages: Sequence[StageRecord]) -> bytes:
-    """Write `source` into `folder` with half-precision weights, as the package embeds it.
+    """Copy the generator file `source` into `folder` in half precision, and return the copy's SHA-256.
 
-    The `training` record then names the file that was written. Returns its SHA-256.
+    This is the form in which the package ships a generator. Its provenance records, `stages`, are written
+    next to it, with the `training` record changed to name the copy.
 
     Raises:
-        CheckpointError: the result is larger than a package may carry.
+        CheckpointError: the copy is larger than `MAX_EMBEDDED_BYTES`.
     """
     loaded = load_generator(source)
     target = folder / GENERATOR_FILE

@@ -176,9 +176,9 @@ def write_images(
     first: int = 0,
     on_image: Callable[[], object] = lambda: None,
 ) -> WrittenImages:
-    """Write `count` PNGs and their manifest into `out`.
+    """Render `count` images, starting at index `first`, and write them into `out` as PNG files with a manifest.
 
-    A folder that already holds images of another run is refused, so that nothing is mixed up.
+    Raises `ConfigError` if `out` already contains PNG files.
     """
     out.mkdir(parents=True, exist_ok=True)
     if any(out.glob("*.png")):

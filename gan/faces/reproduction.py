@@ -22,7 +22,7 @@ from .generation import Renderer, encode_png
 
 
 class OtherModelError(ConfigError):
-    """The checkpoint is not the model that the registration names."""
+    """The generator file differs from the one with which the image was registered."""
 
 
 def reproduces(
@@ -72,7 +72,7 @@ def _generator(model: bytes, checkpoint: Path | None) -> LoadedGenerator:
 
 
 def _watermarked(image: Any, code: bytes, reader: TrustMarkReader) -> Iterator[Any]:
-    """Yield the image with each kind of watermark that it can carry and that is installed."""
+    """Yield a copy of `image` that carries the watermark `code`, for each installed method that can embed it."""
     with suppress(MarkError):
         yield embed_in(image, code)
     trustmarks = reader.open() if min(image.shape[:2]) >= LEAST_SIDE else None

@@ -1,4 +1,4 @@
-"""Measures a run's generator against faces that training never saw, and records it as a stage."""
+"""Measure a trained generator against held-out faces, and add the result to the run's provenance records."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from ..faces.generation import describe_object, encode_png
 Result = TypeVar("Result")
 
 IMAGES_MAX = 1_000
-"""Most images that are timed. More would not change the mean."""
+"""Maximum number of images on which PNG encoding is timed. More would not change the mean."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,14 +28,14 @@ class CodecTimes:
     png_decode_ms: float
     png_bytes: int
     commit_ms: float
-    """Time per image for its pixel hash, file hash, record and share of the batch's Merkle root."""
+    """Mean milliseconds per image to compute pixel and file hashes, batch records and their Merkle root."""
 
     def to_json(self) -> dict[str, object]:
         return asdict(self)
 
 
 def measure_codec(images: Pixels) -> CodecTimes:
-    """Time the codec on the first `IMAGES_MAX` of (N, H, W, 3) uint8 images, after one image that is not counted."""
+    """Time PNG encoding, decoding and hashing on at most `IMAGES_MAX` uint8 images (N, H, W, 3), after a warm-up."""
     taken = images[:IMAGES_MAX]
     decode_image(encode_png(taken[0]))
     files, encode = _timed(lambda: [encode_png(image) for image in taken])

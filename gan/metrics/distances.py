@@ -28,7 +28,7 @@ INCEPTION_SPLITS = 10
 NEIGHBOURS = 5
 """Number of nearest neighbours for precision, recall, density and coverage, as in Naeem et al. 2020."""
 PRDC_MAX = 10_000
-"""Most images per set for precision, recall, density and coverage. Comparing all pairs then takes 800 MB."""
+"""Maximum number of images per set for precision, recall, density and coverage, which then need 800 MB."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

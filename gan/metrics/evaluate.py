@@ -133,7 +133,10 @@ def write_evaluation(evaluation: Evaluation, folder: Path) -> bytes:
 def evaluation_record(
     evaluation: Evaluation, document: bytes, before: tuple[StageRecord, ...]
 ) -> StageRecord:
-    """Return an evaluation's stage record, with the hash `document` as its artifact and the distances as details."""
+    """Return the provenance record of an evaluation, with its main metrics as details.
+
+    `document` is the SHA-256 of `evaluation.json`. `before` has the generator's existing provenance records.
+    """
     model = find_label(before, StageType.TRAINING)
     distances = {
         measure.name: round(measure.value, 4)

@@ -82,10 +82,10 @@ def open_network(
     resnet_weights: Path | None = None,
     dinov2_weights: Path | None = None,
 ) -> FeatureNetwork:
-    """Load a network by one of `NAMES`.
+    """Load the pretrained feature network `name`, which must be one of `NAMES`.
 
     Raises:
-        ConfigError: unknown, not installed, or its weights are not at hand.
+        ConfigError: the name is unknown, or the network's package or weights are missing.
     """
     if name == EFFICIENTNET:
         return EfficientNetLite0()
@@ -117,10 +117,10 @@ class EfficientNetLite0:
 
 
 class InceptionV3:
-    """torch-fidelity's Inception of 2015, 2048 values and 1008 logits.
+    """The 2015 Inception-v3 network from torch-fidelity, which outputs 2048 features and 1008 class logits.
 
     Raises:
-        ConfigError: no such file, not weights of this network, or torch-fidelity is not installed.
+        ConfigError: the weights file is missing or for another network, or torch-fidelity is not installed.
     """
 
     resizer = INCEPTION_RESIZER

@@ -98,8 +98,8 @@ class Judgement:
 def judge(on_real: Scores, on_fake: Scores, *, relativistic: bool = False) -> Judgement:
     """Compute the confusion matrix and ROC curve from the discriminator's scores of real and generated faces.
 
-    Score 0 is the threshold, unless the loss was `relativistic`: then every second image of each kind sets it and the
-    matrix counts the others. Area and curve need no threshold and take all images.
+    By default, a score above 0 counts as real. With a `relativistic` loss, half of the images set the
+    threshold and the matrix counts the other half. The ROC curve and its area always use all images.
     """
     from sklearn.metrics import roc_auc_score, roc_curve
 

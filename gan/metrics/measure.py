@@ -31,7 +31,7 @@ class Measure:
     right: str = ""
     """`left` and `right` name the compared sets of images with their sizes, such as `generated (5000)`."""
     space: str = ""
-    """Feature network and the SHA-256 of its weights."""
+    """The feature network in which the metric was computed, with the SHA-256 of its weights."""
     resizer: str = ""
     seed: str = ""
     stamp: str = ""

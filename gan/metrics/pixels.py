@@ -101,7 +101,7 @@ def compare_pairs(generated: Pixels, real: Pixels, *, seed: int) -> list[Measure
 
 
 def _uaci(left: Pixels, right: Pixels, draw: np.random.Generator) -> Floats:
-    """Return the UACI, in percent, of `PAIRS` random pairs of different images."""
+    """Return the mean absolute pixel difference (UACI), in percent, for `PAIRS` random pairs of different images."""
     first = draw.integers(len(left), size=PAIRS)
     if left is right:
         second = (first + draw.integers(1, len(right), size=PAIRS)) % len(right)

@@ -22,12 +22,12 @@ class Speed:
 
     batch: int
     latency_ms: float
-    """Median time of `CALLS` calls, after one warm-up call."""
+    """Median time to render one micro-batch, in milliseconds, measured after a warm-up."""
     images_per_second: float
 
 
 def measure_speed(loaded: LoadedGenerator, device: Device) -> list[Speed]:
-    """Measure latency and throughput at each of `SIZES`."""
+    """Measure a generator's rendering latency and throughput at each micro-batch size in `SIZES`."""
     speeds = []
     for size in SIZES:
         renderer = Renderer(loaded, seed=bytes(32), device=device, micro_batch=size)

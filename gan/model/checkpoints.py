@@ -50,7 +50,7 @@ class ModelFile:
         """Load the weights into `module`, and freeze it for inference.
 
         Raises:
-            CheckpointError: they are not those of such a module.
+            CheckpointError: the weights do not fit the module's architecture.
         """
         try:
             module.load_state_dict(dict(self.weights))
@@ -70,7 +70,7 @@ def write_model(path: Path, weights: Mapping[str, Tensor], about: Mapping[str, o
 
 
 def read_model(path: Path, *, what: str, form: str) -> ModelFile:
-    """Read a file that `write_model` wrote with the format `form`. Errors call its content `what`.
+    """Read a weights file whose format tag must be `form`. `what` names the content in error messages.
 
     Raises:
         CheckpointError: the file is missing, damaged, or of another format.

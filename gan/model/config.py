@@ -75,7 +75,7 @@ class GeneratorConfig:
     """The generator's architecture: a linear layer to 4x4, then stages that double the side up to the resolution."""
 
     resolution: int
-    """Side of the square output, pixels; 4 times a power of two."""
+    """Side length of the generated square images, in pixels. It must be 4 times a power of two."""
     latent_dimension: int
     widths: tuple[int, ...]
     """Channels at 4x4, 8x8 and so on. A DCGAN has none for the full resolution, since its last layer outputs RGB."""
@@ -105,10 +105,10 @@ class DiscriminatorConfig:
 
     resolution: int
     widths: tuple[int, ...]
-    """Channels at each resolution, down to 4x4.
+    """The discriminator's number of channels at each resolution, from the largest down to 4x4.
 
-    They start at half the resolution, or at the full one in the residual family. In the perceptual family
-    they apply to the head that sees pixels.
+    The first entry is for half the image resolution, or for the full resolution in a residual discriminator.
+    A perceptual discriminator uses these widths for its pixel branch.
     """
     leak: float
     init: Init
@@ -131,9 +131,9 @@ class LossConfig:
 
     kind: LossKind
     real_label_low: float = 0.9
-    """Smoothed labels of the paper: real ~ U(real_label_low, 1)."""
+    """Label smoothing: the target for a real image is drawn uniformly between this value and 1."""
     fake_label_high: float = 0.1
-    """Smoothed labels of the paper: fake ~ U(0, fake_label_high)."""
+    """Label smoothing: the target for a generated image is drawn uniformly between 0 and this value."""
     penalty_start: float = 0.0
     """Initial weight of the R1 and R2 gradient penalties. They are off if this and `penalty_end` are 0."""
     penalty_end: float = 0.0
@@ -233,7 +233,7 @@ class TrainingConfig:
     """Total number of real images shown in training, counting repetitions."""
     flip: bool
     ema_half_life_images: int
-    """Half-life of the averaged generator; 0 switches the average off."""
+    """Half-life of the moving average of the generator's weights, in training images. 0 disables averaging."""
     ema_ramp: float
     """Early in training, the weight average's half-life is at most this share of the images seen."""
     bf16: bool
@@ -253,11 +253,11 @@ class TrainingConfig:
     shift: int = 0
     """Data augmentation: each discriminator input is shifted at random by up to this many pixels."""
     matching_side: int = 0
-    """Enables feature-moment matching, on images upscaled to this side. With 0, training is adversarial."""
+    """Side length in pixels to which images are upscaled for feature-moment matching. 0 selects adversarial training."""
     adapt: bool = False
-    """Match moments that come from bounded sums over all faces, computed once, without training a discriminator.
+    """Whether to train on feature statistics that are computed once from all faces, without a discriminator.
 
-    Such a run can be differentially private.
+    Each face's contribution to the statistics is bounded, so such a run can be differentially private.
     """
     grey: bool = False
     """With `adapt`: the generator draws grey images from the first step on, for data that has no colour."""
@@ -326,7 +326,7 @@ def hash_of_parts(parts: str) -> str:
     """Combine several space-separated generator hashes into the one hash that `start_sha256` holds.
 
     Raises:
-        ConfigError: no such hashes, or more than a stage record can name.
+        ConfigError: `parts` is not a list of SHA-256 hashes, or has too many.
     """
     if not re.fullmatch(rf"[0-9a-f]{{64}}( [0-9a-f]{{64}}){{0,{MAX_START_PARTS - 1}}}", parts):
         raise ConfigError(
@@ -378,12 +378,13 @@ def from_json(text: str) -> TrainingConfig:
 
 
 def override(config: TrainingConfig, assignments: Sequence[str]) -> TrainingConfig:
-    """Return `config` with fields replaced by `part.field=value`; values are JSON, or plain words.
+    """Return a copy of `config` with assignments such as `loss.penalty_start=0.1` applied.
 
-    All are applied before the whole is checked, so that fields which depend on each other can change together.
+    A value is JSON or a plain word. Validation follows the last assignment, so fields that depend on each
+    other can change together.
 
     Raises:
-        ConfigError: no assignment, no such field, or a value that does not fit.
+        ConfigError: an assignment lacks `=`, names an unknown field, or has an invalid value.
     """
     fields: dict[str, Any] = json.loads(to_json(config))
     for assignment in assignments:

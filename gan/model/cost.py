@@ -22,8 +22,8 @@ BYTES_PER_WEIGHT = 16
 def training_cost(config: TrainingConfig) -> dict[str, object]:
     """Return a configuration's numbers of parameters and steps, and its measured floating-point operations per image.
 
-    `gflop_per_image` counts both updates; penalties that are taken every k-th step count a k-th. `weights_bytes` leaves
-    activations out, which grow with the batch.
+    In the result, `gflop_per_image` covers the updates of both networks, with gradient penalties averaged
+    over the steps. `weights_bytes` excludes activations, which grow with the batch size.
     """
     generator, discriminator = make_generator(config.generator), make_discriminator(config.discriminator)
     weights = (parameter_count(generator), parameter_count(discriminator))

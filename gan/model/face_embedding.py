@@ -85,7 +85,7 @@ class FaceEmbedding(nn.Module):
         self.requires_grad_(requires_grad=False).to(memory_format=torch.channels_last)
 
     def forward(self, images: Tensor) -> Tensor:
-        """Resize the images so that the framed part has `SIDE` pixels, and embed that part."""
+        """Crop each image to the face region `self.framing`, scaled to `SIDE` pixels, and return the embeddings."""
         size = round(SIDE / self.framing.side)
         top, left = (min(round(share * size), size - SIDE) for share in (self.framing.top, self.framing.left))
         large = functional.interpolate(images, size=size, mode="bicubic", antialias=True).clamp(-1, 1)
@@ -95,7 +95,7 @@ class FaceEmbedding(nn.Module):
 
     @torch.inference_mode()
     def embed(self, images: Pixels) -> NDArray[np.float32]:
-        """Return the points (N, 128) of any number of (N, R, R, 3) uint8 images."""
+        """Return the face embeddings (N, 128) of any number of uint8 images (N, R, R, 3)."""
         points = np.empty((len(images), DIMENSION), dtype=np.float32)
         for start in range(0, len(images), IMAGES_AT_ONCE):
             part = torch.from_numpy(images[start : start + IMAGES_AT_ONCE].astype(np.float32))
@@ -148,7 +148,10 @@ class _Weights:
             )
 
     def matrix(self, rows: int, columns: int = 1) -> Tensor:
-        """Read the next tensor of this shape: a length-prefixed version and four sizes, then float32 values."""
+        """Read the next matrix of this shape from dlib's weights file.
+
+        It is stored as a version and four sizes, each length-prefixed, followed by float32 values.
+        """
         numbers = [n.to_bytes(4, "little").rstrip(b"\0") for n in (TENSOR_VERSION, rows, columns, 1, 1)]
         header = b"".join(bytes([len(number)]) + number for number in numbers)
         start = self._data.index(header, self._position) + len(header)

@@ -65,9 +65,10 @@ PPSA_PLUS = TrainingConfig(
 )
 """A preset for training on a CPU. Its penalty weight and discriminator width were chosen by experiment.
 
-The penalty weight falls from .1 to .01. From .5 to .1 it held the discriminator so tight that real and fake scores hardly
-differed: `fd_efficientnet_lite0` was 150 instead of 124 after 49,920 images (1,000 faces; real ones have 13). The wide
-discriminator makes training a fifth slower than one of 64, 128 and 256 channels.
+The gradient penalty's weight falls from 0.1 to 0.01. With 0.5 to 0.1, real and fake scores hardly differed,
+and the Fréchet distance `fd_efficientnet_lite0` was 150 instead of 124 after 49,920 training images. (It was
+measured on 1,000 faces; real faces score 13.) The wide discriminator makes training a fifth slower than one
+of 64, 128 and 256 channels.
 """
 
 PPSA_PERCEPTUAL = replace(
@@ -88,8 +89,8 @@ PPSA_PERCEPTUAL = replace(
 )
 """A preset that continues training a `ppsa-plus` generator against a perceptual discriminator.
 
-With twice the `generator_share`, faces came nearer to real ones in the features of EfficientNet-Lite0 and farther from them in
-those of dlib.
+In an experiment, doubling the generator's learning rate made faces more realistic as measured by
+EfficientNet-Lite0, but less so as measured by dlib's face embedding.
 """
 
 PPSA_MATCHING = replace(
@@ -106,7 +107,8 @@ PPSA_MATCHING = replace(
 )
 """A preset that fine-tunes a generator by moment matching, once adversarial training no longer improves it.
 
-With the last layer alone, at a side of 128, faces came nearer to real ones only in the network that taught them.
+It matches features from several layers. In an experiment with only the last layer and 128-pixel input, faces
+improved only as measured by the network used for training.
 """
 
 PPSA_ADAPT = replace(
@@ -122,7 +124,8 @@ PPSA_ADAPT = replace(
 )
 """A preset that adapts a public generator to other faces, optionally with differential privacy.
 
-Matching the moments of pixels too, at two and eight times this learning rate, destroyed the faces.
+It matches only network features. Experiments that also matched pixel statistics, at two and eight times this
+learning rate, destroyed the faces.
 """
 
 R3_ATTN_32 = TrainingConfig(

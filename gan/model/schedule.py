@@ -18,7 +18,10 @@ class Settings:
 
 
 def settings_at(config: TrainingConfig, images_seen: int) -> Settings:
-    """Interpolate the hyperparameters linearly to their end values, then keep them constant."""
+    """Return the learning rate, Adam betas and gradient penalty weight after `images_seen` training images.
+
+    They move linearly from their start values to their end values, then stay constant.
+    """
     length = config.schedule_images or config.total_images
     share = min(1.0, images_seen / length)
     optimizer, loss = config.optimizer, config.loss

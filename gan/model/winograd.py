@@ -20,9 +20,9 @@ CELLS = TILE + 1
 POINTS = ((0.0, 1.0), (1.0, 1.0), (-1.0, 1.0), (0.5, 1.0), (1.0, 0.0))
 """The interpolation points as (numerator, denominator). The last is infinity. Small values limit rounding errors."""
 TILES_MIN = 64
-"""Fewest tiles per batch for which the Winograd algorithm saves more than transforming the weights costs."""
+"""Minimum number of tiles per batch at which the Winograd algorithm outweighs the cost of transforming weights."""
 CHANNELS_MIN = 64
-"""Fewest channels for which the Winograd algorithm saves more than rearranging the tiles costs."""
+"""Minimum number of channels for which the Winograd algorithm saves more than rearranging the tiles costs."""
 
 
 def _evaluation(terms: int) -> Tensor:

@@ -33,7 +33,7 @@ class Nearest:
     """The result of a nearest-neighbour search: for each image, the distance to its neighbour and that one's index."""
 
     rms: Floats
-    """Root mean square difference in grey levels of 255."""
+    """Each image's root mean square pixel difference from its nearest neighbour, on a scale of 0 to 255."""
     index: NDArray[np.int64]
 
 
@@ -51,10 +51,13 @@ class Calibration:
 
 
 def calibrate(held_out: FaceSet, *, heldout_share: float, images: int) -> Calibration:
-    """Split the held-out people into references and non-members, by a hash, so that every run gets the same split.
+    """Split held-out people in two for the calibrated membership attack, in the same way on every call.
+
+    One group serves as reference faces. About `images` images of the other group serve as non-members.
+    `heldout_share` is the share of all people that training held out.
 
     Raises:
-        PrivacyError: too few people on a side.
+        PrivacyError: one of the groups has too few people.
     """
     others, references = split_by_identity(held_out, holdout_share=heldout_share * CALIBRATION_SHARE)
     people = [len(np.unique(people_of(side))) for side in (references, others)]
@@ -151,5 +154,8 @@ def run_attacks(
 
 
 def _calibrated(scored: Scored, images: Pixels, strangers: Pixels) -> Scored:
-    """Correct the scores for faces that are close to many images anyway (GAN-Leaks, arXiv 1909.03935)."""
+    """Calibrate membership scores by adding each image's RMS distance to its nearest image in `strangers`.
+
+    This corrects for faces that are close to many images anyway (GAN-Leaks, arXiv 1909.03935).
+    """
     return Scored(scores=scored.scores + nearest_images(images, strangers).rms, people=scored.people)

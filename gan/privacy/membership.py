@@ -98,10 +98,12 @@ def most_found(false_positive_rate: float, *, epsilon: float, delta: float) -> f
 
 
 def judge(name: str, members: Scored, non_members: Scored, *, unit: str = "image", seed: int = 0) -> Attack:
-    """Measure how far `members` score above `non_members`; the bootstrap is drawn from `seed`.
+    """Evaluate a membership attack from its scores for training faces (`members`) and for unseen faces.
+
+    Returns the AUC and true positive rates, with bootstrap intervals that `seed` makes reproducible.
 
     Raises:
-        PrivacyError: too few people on a side for an interval.
+        PrivacyError: one of the two groups has too few people for an interval.
     """
     for side, role in ((members, "members"), (non_members, "non-members")):
         people = len(np.unique(side.people))
@@ -164,7 +166,7 @@ class _Ranks:
     order: Ints
     """Indices that sort the concatenated member and non-member scores in descending order."""
     ends: Ints
-    """Last position of each run of equal scores."""
+    """For each group of tied scores, its last position in the sorted order."""
     members: int
 
     @classmethod

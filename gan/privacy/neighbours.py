@@ -35,7 +35,7 @@ class Neighbours:
     nearer_to_training: float
     """Share of generated faces that are nearer to a training face than to a held-out one. Chance is 0.5."""
     compared: int
-    """Number of training faces, and of held-out faces, behind `nearer_to_training`."""
+    """Number of training faces, and equally of held-out faces, from which `nearer_to_training` was computed."""
 
     def facts(self) -> dict[str, object]:
         """Return the aggregate statistics for the privacy record. They describe no single face."""
@@ -65,7 +65,11 @@ def find_neighbours(generated: Pixels, training: FaceSet, held_out: FaceSet) -> 
 
 
 def write_sheet(run: Path, generated: Pixels, training: FaceSet, neighbours: Neighbours) -> Path:
-    """Write the closest pairs to RUN/operator-only, readable by its owner alone."""
+    """Draw the generated faces that are closest to a training face, each next to that face.
+
+    The image shows real people, so it goes into RUN/operator-only, readable only by its owner. Returns its
+    path.
+    """
     closest = np.argsort(neighbours.rms, kind="stable")[:PAIRS]
     rows = -(-len(closest) // PAIR_COLUMNS)
     cell = (2 * FACE_SIDE + 2 * MARGIN, FACE_SIDE + CAPTION_HEIGHT)

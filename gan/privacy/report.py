@@ -49,7 +49,7 @@ PLANTED = 200
 """Number of training faces, each plain and mirrored, that are fed to the release filter to test that it rejects them."""
 
 STATED = ("dp_epsilon", "dp_delta", "dp_unit", DRAWS, NOT_COVERED)
-"""The details that the privacy record copies from the training record. A record has room for only a few."""
+"""The fields that the `privacy` provenance record copies from the `training` one. A record has room for only a few."""
 
 Step = Callable[[str], object]
 
@@ -63,7 +63,7 @@ class ReportOptions:
     """Number of training images, and of held-out images, on which the attacks are run."""
     false_match_rate: float = DEFAULT_FALSE_MATCH_RATE
     verifier: bool = True
-    """Whether to ask the face verifier, which embeds every training face."""
+    """Whether to run face recognition on generated faces. This has to embed every training face."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,10 +131,11 @@ def data_of_run(folder: Path) -> dict[str, str]:
 def report_on(
     folder: Path, faces: FaceSet, *, device: Device, options: ReportOptions, on_step: Step = lambda _: None
 ) -> PrivacyReport:
-    """Attack the generator in `folder` with the data set it was trained on.
+    """Run membership attacks and other privacy measurements on the generator in the run folder `folder`.
 
     Raises:
-        PrivacyError: other data, or too few people for the attacks.
+        PrivacyError: `faces` is not the data set that it was trained on, or has too few people for the
+            attacks.
     """
     about = data_of_run(folder)
     _check_split(folder, about, faces)

@@ -63,7 +63,10 @@ def placed_parts(receipt: Mapping[str, Any]) -> tuple[Placed, ...]:
 
 
 def registered_sheet(folder: Path, parts: Sequence[Placed]) -> bytes | None:
-    """Draw faces with their block and hash (the paper's figure 10). Return None if none is in a block yet."""
+    """Return a PNG of sample faces from a batch, captioned with block height and pixel hash (the paper's figure 10).
+
+    `parts` are the batch's submitted statements. Returns None if no sampled face is in a block yet.
+    """
     records = read_records(folder)
     count = min(SHEET_FACES, len(records))
     places = np.linspace(0, len(records) - 1, count).astype(int).tolist() if count else []

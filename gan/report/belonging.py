@@ -68,7 +68,9 @@ def check_batch(folder: Path, stages: Sequence[StageRecord], *, generator: str) 
 
 
 def check_receipt(receipt: Path, told: Mapping[str, Any], records: Records) -> None:
-    """Check that the receipt `told` was issued for the batch with these records.
+    """Check that a submission receipt was issued for the batch with these image records.
+
+    `receipt` is the receipt's path, and `told` is its parsed JSON.
 
     Raises:
         ReportError: the receipt is for another batch, or does not identify its batch.

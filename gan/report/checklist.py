@@ -22,7 +22,7 @@ class Item:
     section: str
     """Id of the report section that reproduces this result. Empty if it cannot be reproduced."""
     part: str
-    """The key in `PARTS` of the content that reproduces this result. Empty if it cannot be reproduced."""
+    """The optional report content (a key of `PARTS`) that reproduces this result of the paper. Empty if none can."""
     remark: str = ""
     """A note on how the report's version differs from the paper's, or on why there is none."""
 

@@ -15,7 +15,7 @@ from ..stages import StageRecord
 from .batch import read_images
 
 IMAGES_MAX: Final = 20_000
-"""Most images of a batch that are clustered for the timing. Decoding them takes longer than clustering."""
+"""Maximum number of images that are clustered to time the clustering. Decoding them is the slower part."""
 SEED: Final = hashlib.sha256(b"facechain/report/clustering").digest()
 
 

@@ -88,9 +88,9 @@ class Gathered:
     clustered: ClusteringTime | None
     stages: tuple[StageRecord, ...]
     anchored: Mapping[str, Mapping[str, Any]]
-    """The receipt's entry (statement id, level, block height) for each submitted stage, keyed by `identity(record)`."""
+    """The statement id, level and block height of each submitted provenance record, keyed by `identity(record)`."""
     parts: tuple[Placed, ...]
-    """The batch statements that the receipt lists."""
+    """The statements that registered the batch's images, as listed in the submission receipt."""
     trail: tuple[tuple[str, str], ...]
     """The provenance of the batch's first image, as table rows."""
     pictures: Mapping[str, Picture]
@@ -101,7 +101,7 @@ class Gathered:
         return next((record for record in reversed(self.stages) if record.stage_type is kind), None)
 
     def place(self, record: StageRecord) -> Mapping[str, Any] | None:
-        """Return the receipt's entry for a stage record, or None if the record was not submitted."""
+        """Return a provenance record's statement id and block height from the submission receipt, or None if absent."""
         return self.anchored.get(identity(record))
 
     @property
@@ -116,12 +116,12 @@ class Gathered:
 
 
 def gather(sources: Sources) -> Gathered:
-    """Read everything that `sources` names.
+    """Read all data for a report from the folders and files in `sources`.
 
     Raises:
-        ReportError: the run holds no generator, a folder is not what its name says, a file in it is damaged, or it
-            belongs to another generator or another batch.
-        DatasetError: the batch's expressions describe other images.
+        ReportError: the run has no generator, a folder is of the wrong kind, or a file is damaged or belongs
+            to another generator or batch.
+        DatasetError: the batch's predicted expressions describe other images.
     """
     run, batch = sources.run, sources.batch
     _check_folders(sources)
@@ -197,7 +197,11 @@ def _check_folders(sources: Sources) -> None:
 def _stages(
     sources: Sources, document: Mapping[str, Any] | None, made: tuple[StageRecord, ...]
 ) -> tuple[StageRecord, ...]:
-    """Return the distinct stage records of the run, evaluation and batch (`made`), after checking their generator."""
+    """Merge the provenance records of the run, its evaluation and its batch, leaving out duplicates.
+
+    `document` is the evaluation's JSON, and `made` has the batch's records. All must belong to the run's
+    generator.
+    """
     generator = generator_hash(sources.run)
     kept = read_stages(sources.run / STAGE_FILE)
     folder = sources.evaluation or sources.run

@@ -25,7 +25,7 @@ class MinedBlocks:
     processor_seconds: float
     """Total CPU time of the search, which excludes other programs."""
     images_per_statement: int
-    """Most images that one batch statement can register."""
+    """Maximum number of images that one batch statement can register."""
     searcher: str
     """A description of the mining backend and the number of cores that it used."""
 

@@ -15,7 +15,10 @@ VERDICTS: Final = (
     ("f1", ".943", ".9897"),
     ("auc", ".991", "cannot be computed from a matrix"),
 )
-"""Each discriminator metric with the value that the paper prints and the value that its confusion matrix implies."""
+"""Rows for the report's table of discriminator metrics.
+
+Each has a metric, the value that the paper states, and the value that the paper's confusion matrix implies.
+"""
 
 STATISTICS: Final = (
     ("mean", "close"),
@@ -143,7 +146,10 @@ def pixel_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
 
 
 def uaci_lines(evaluation: Evaluation | None) -> tuple[Line, ...]:
-    """Return the UACI of each kind of pairs, and the effect size against pairs of real faces."""
+    """Return table rows with the mean pixel difference (UACI) of real-real, real-fake and fake-fake image pairs.
+
+    Each row also has the effect size against real-real pairs, where one was measured.
+    """
     measures = measures_of(evaluation)
     lines = []
     for kind in PAIRS:

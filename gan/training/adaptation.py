@@ -27,17 +27,21 @@ from .step import derive
 AXES: Final = 128
 TEACHER: Final = "patterns"
 SENSITIVITY: Final = math.sqrt(3)
-"""The L2 sensitivity of the sums: a record adds two vectors and one outer product, each of norm at most 1."""
+"""Largest L2 change that one image or person can cause in the feature sums.
+
+Each adds two vectors and one outer product, all of norm at most 1.
+"""
 IMAGES_AT_ONCE: Final = 16
 LEAST_VARIANCE_SHARE: Final = 1e-3
 """Lower bound for an estimated variance, as a share of the mean variance. Noise could otherwise make it negative."""
 
 
 class _BoundedFeatures(nn.Module):
-    """Maps each image on its own to two vectors shorter than 1, side by side: all features, and their leading components.
+    """Maps each image to two concatenated vectors of norm below 1: its features, and their principal components.
 
-    Only the components get a covariance. Their own bound keeps it well above the noise. Real and generated images pass
-    through the same one-to-one map, so the bounds do not bias the goal as clipping would.
+    A covariance is estimated only for the components. Bounding them separately keeps it well above the
+    privacy noise. Real and generated images pass through the same one-to-one map, so the bounds do not bias
+    the training target as clipping would.
     """
 
     space: RealMoments
@@ -49,7 +53,7 @@ class _BoundedFeatures(nn.Module):
         self.network = network
 
     def fit(self, generated: Tensor) -> None:
-        """Take centre, scale and axes from images of the starting generator."""
+        """Fit the features' standardisation, principal axes and typical lengths to images from the initial generator."""
         features = torch.cat([self.network(part) for part in torch.split(generated, IMAGES_AT_ONCE)])
         self.space = RealMoments.of(features, axes_max=AXES)
         lengths = [part.square().sum(dim=1).mean().sqrt() for part in self._vectors(features)]
@@ -65,7 +69,10 @@ class _BoundedFeatures(nn.Module):
 
 
 class AdaptingTrainer(MatchingTrainer):
-    """A `Trainer` for a configuration with `adapt`. No step reads a real image, and the discriminator stays untrained."""
+    """Trains a generator on feature statistics that are computed once from the real faces (`config.adapt`).
+
+    After that no real image is read. The discriminator stays untrained.
+    """
 
     def _open_teachers(self) -> dict[str, Teacher]:
         self._features = _BoundedFeatures(PooledFeatures(self.config.matching_side)).to(
@@ -92,7 +99,10 @@ class AdaptingTrainer(MatchingTrainer):
             _make_grey(self.generator)
 
     def _weights(self) -> tuple[Tensor, int]:
-        """Return each image's weight (N,) in the sums, and the number of records. A record's weights add up to 1."""
+        """Return each image's weight (N,) in the feature sums, and the number of privacy units (images or people).
+
+        The weights of one unit add up to 1. Here every image is its own unit.
+        """
         return torch.ones(len(self._images), dtype=torch.float64), len(self._images)
 
     def _release(self, sums: Tensor) -> Tensor:
@@ -140,7 +150,7 @@ class AdaptingTrainer(MatchingTrainer):
         return state
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state` without reading the real images again."""
+        """Resume from a saved training state without reading the real images again."""
         super().restore(state)
         if self._moments:
             saved = state_tensors(state, "space")
@@ -164,7 +174,10 @@ def _lengths(vectors: Tensor) -> Tensor:
 
 
 def _goal(means: Tensor, axes: Tensor) -> RealMoments:
-    """Turn a row of `_sum`, divided by the number of records, into the moments to match."""
+    """Convert averaged feature sums of the real faces into the mean and covariance that training should match.
+
+    `means` has the layout that `_sum` returns. `axes` has the features' principal axes as columns.
+    """
     dimension, count = axes.shape
     mean, second = means[: dimension + count], means[dimension + count :].view(count, count)
     along = mean[dimension:]

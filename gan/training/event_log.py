@@ -25,7 +25,7 @@ class EventLog:
         self._writer = SummaryWriter(str(run / FOLDER), purge_step=images_seen or None)
 
     def write_row(self, row: Mapping[str, float]) -> None:
-        """Add one point to every curve."""
+        """Log one row of training statistics to TensorBoard."""
         for name, value in row.items():
             if name not in NOT_A_CURVE:
                 self._writer.add_scalar(name, value, global_step=int(row["images_seen"]))

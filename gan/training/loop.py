@@ -32,7 +32,11 @@ def train(
     checkpoint_images: int,
     stop: Callable[[], bool] = lambda: False,
 ) -> None:
-    """Run to the end of the schedule, or until `stop`; a checkpoint is written in both cases."""
+    """Run training steps until the last one, or until `stop()` returns true.
+
+    `on_tick` receives progress reports. `on_checkpoint` is called every `checkpoint_images` training images,
+    and when training ends for either reason.
+    """
     every = max(1, checkpoint_images // trainer.config.batch)
     meter = _Meter(trainer, on_tick)
     saved_step = -1

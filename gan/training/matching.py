@@ -55,7 +55,10 @@ class Teacher:
 
 
 class MatchingTrainer(Trainer):
-    """A `Trainer` for a configuration with a `matching_side`; `g_loss` sums the teachers' distances per feature."""
+    """Trains the generator to match the mean and covariance of real faces' features in frozen networks.
+
+    The reported `g_loss` is the sum, over those networks, of the Fréchet distance per feature.
+    """
 
     def __init__(
         self,
@@ -75,7 +78,10 @@ class MatchingTrainer(Trainer):
         self._moments: dict[str, tuple[RealMoments, GeneratedMoments]] = {}
 
     def _open_teachers(self) -> dict[str, Teacher]:
-        """Load the feature networks. The face embedding gets uncropped images, as it did for the embedded generator."""
+        """Load the frozen feature networks: EfficientNet and dlib's face embedding.
+
+        The face embedding gets uncropped images, as it did when the built-in generator was trained.
+        """
         where = self.device.torch_device
         return {
             "patterns": Teacher(PooledFeatures(self.config.matching_side).to(where), axes_max=128, share=1.0),
@@ -96,7 +102,10 @@ class MatchingTrainer(Trainer):
         self._g_adam.step()
 
     def _teacher_gradient(self, name: str, fake: Tensor) -> Tensor:
-        """Return the gradient of one teacher's loss with respect to the images, and update its running moments."""
+        """Return the gradient, with respect to the images `fake`, of the loss in the feature network `name`.
+
+        This also updates the running mean and covariance of that network's features.
+        """
         teacher, (goal, running) = self._teachers[name], self._moments[name]
         transport = Transport(running, goal)
         gradients, seen = [], []
@@ -137,7 +146,7 @@ class MatchingTrainer(Trainer):
         return state
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state`, reusing its feature moments."""
+        """Resume from a saved training state, reusing its feature means and covariances."""
         super().restore(state)
         where = self.device.torch_device
         for name in self._teachers:

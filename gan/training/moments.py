@@ -14,14 +14,17 @@ import torch
 from torch import Tensor
 
 IMAGES_PER_AXIS = 4
-"""Fewest images per principal axis. With fewer, the covariance is nearly singular."""
+"""Minimum number of images per principal axis. With fewer, the covariance is nearly singular."""
 SCALE_FLOOR = 0.3
 """Share of the median standard deviation that is added to each feature's, so that rare ones are not amplified."""
 SCALE_MIN = 0.01
 """Lower bound of a feature's scale, for when even the median standard deviation is near zero."""
 MEAN_IMAGES = 128
 COVARIANCE_IMAGES = 512
-"""Windows, in images, of the running mean and covariance. A mean that lags makes the generator overshoot."""
+"""Number of recent generated images over which the running feature covariance is averaged.
+
+The mean's window, `MEAN_IMAGES`, is shorter, because a mean that lags makes the generator overshoot.
+"""
 LEAST = 1e-8
 
 
@@ -41,7 +44,10 @@ class RealMoments:
 
     @classmethod
     def of(cls, features: Tensor, *, axes_max: int) -> Self:
-        """Fit the space to the features (N, D) of at least `IMAGES_PER_AXIS` real faces."""
+        """Compute the standardisation and at most `axes_max` principal axes from real faces' features (N, D).
+
+        N must be at least `IMAGES_PER_AXIS`.
+        """
         deviation, centre = torch.std_mean(features, dim=0)
         scale = (deviation + SCALE_FLOOR * deviation.median()).clamp_min(SCALE_MIN)
         _, values, directions = torch.linalg.svd((features - centre) / scale, full_matrices=False)

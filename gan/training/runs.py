@@ -92,14 +92,14 @@ class TrainingRun:
 
     Args:
         folder: the run folder; holds no checkpoint unless `resume`.
-        config: decides the weights.
+        config: the architecture and training settings.
         faces: the whole data set; people of the held-out share are left out of training.
         device: where to compute.
         holdout_share: share of identities that training never sees.
         resume: continue from the newest checkpoint in `folder`.
         group: the processes that train together; all of them see `folder`, the first one writes it.
         compiled: let `torch.compile` make the kernels.
-        grace_images: how long a generator may draw one face for every latent.
+        grace_images: number of initial training images during which mode collapse is ignored.
         start: trained weights that a new run begins with; a resumed one has its own.
     """
 
@@ -219,7 +219,7 @@ class TrainingRun:
         stop: Callable[[], bool] = lambda: False,
         checkpoint_images: int = DEFAULT_CHECKPOINT_IMAGES,
     ) -> RunResult:
-        """Train to the end of the schedule, or until `stop`.
+        """Train for all configured steps, or until `stop()` returns true.
 
         Raises:
             TrainingDivergedError: a loss is not finite; the last good checkpoint is intact.

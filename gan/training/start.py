@@ -52,7 +52,7 @@ class Start:
         return hash_of_parts(self.parts) if self.parts else self.generator.digest.hex()
 
     def of(self, config: TrainingConfig) -> TrainingConfig:
-        """Return `config` with these weights recorded as its starting point."""
+        """Return a copy of `config` that records the hashes of these pretrained weights as its starting point."""
         return replace(config, start_sha256=self.sha256, start_parts=self.parts)
 
     def check_public(self, private_digest: str) -> None:
@@ -99,8 +99,8 @@ def open_start(*names: str) -> Start:
     """Load starting weights from a generator file, a run folder or `embedded`. Several generators are averaged.
 
     Raises:
-        CheckpointError: there are none, or they are damaged.
-        ConfigError: several that are different networks.
+        CheckpointError: the weights are missing or damaged.
+        ConfigError: the generators to average have different architectures.
     """
     starts = [_open(name) for name in names]
     start = starts[0] if len(starts) == 1 else _mean([start.generator for start in starts])

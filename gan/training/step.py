@@ -40,7 +40,7 @@ class Trainer:
     """Holds both networks, their optimisers and the generator's weight average, and runs training steps.
 
     Args:
-        config: decides the weights.
+        config: the architecture and training settings.
         images: (N, R, R, 3) uint8; moved to the device as a whole.
         device: where to compute.
         group: the processes that train together; the batch is shared among them.
@@ -102,10 +102,11 @@ class Trainer:
         return torch.compile(self.generator), torch.compile(self.discriminator)
 
     def start_from(self, start: Start | None) -> None:
-        """Load the starting weights, if the configuration names any, before the first step.
+        """Load the pretrained weights `start` before the first training step. None keeps the random weights.
 
         Raises:
-            ConfigError: they are missing, others, or do not fit.
+            ConfigError: the configuration names other weights or another architecture, or requires weights
+                while `start` is None.
         """
         if start is None:
             if self.config.start_sha256:
@@ -173,7 +174,10 @@ class Trainer:
         return shifted(real, moves, reach=self.config.shift)
 
     def _update_both(self, real: Tensor, fake: Tensor, noise: Tensor) -> None:
-        """Update both networks from one discriminator pass. The generator's gradient uses the weights from before it."""
+        """Update the generator and the discriminator from a single discriminator pass.
+
+        The generator's gradient is based on the discriminator's weights from before the update.
+        """
         points = fake.detach().requires_grad_()
         on_real, on_fake = self._pass_discriminator(real, points, noise)
         if points.grad is None:
@@ -189,7 +193,10 @@ class Trainer:
         self._pass_discriminator(real, fake, noise)
 
     def _pass_discriminator(self, real: Tensor, fake: Tensor, noise: Tensor) -> tuple[Tensor, Tensor]:
-        """Update the discriminator and return its (real, fake) scores. This also fills `fake.grad` if it requires one."""
+        """Update the discriminator, and return its scores for the `real` and the `fake` images.
+
+        If `fake` requires a gradient, this also fills `fake.grad`.
+        """
         loss_config = self.config.loss
         with self.device.autocast():
             if (
@@ -285,7 +292,7 @@ class Trainer:
         }
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state`; refuses one of another configuration."""
+        """Resume from a saved training state. Raise `CheckpointError` if it belongs to another configuration."""
         before = from_json(str(state.get("config")))
         if before != self.config:
             raise CheckpointError(
@@ -301,7 +308,11 @@ class Trainer:
 
 
 def shifted(images: Tensor, by: Tensor, *, reach: int) -> Tensor:
-    """Shift each image of (N, C, R, R) by its (row, column) in `by` minus `reach`, repeating the edge pixels."""
+    """Shift each of the images (N, C, R, R) by up to `reach` pixels, repeating the edge pixels to fill the gap.
+
+    `by` (N, 2) has each image's row and column offset, from 0 to 2 * `reach`. An offset of `reach` means no
+    shift.
+    """
     side = images.shape[-1]
     padded = functional.pad(images, (reach,) * 4, mode="replicate")
     moved = [

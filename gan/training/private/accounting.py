@@ -32,13 +32,13 @@ LEAST_NOISE = 0.01
 MAX_SAMPLE_RATE = 0.5
 """Highest Poisson sampling rate. Above it, sampling adds little privacy, so the data set is rejected as too small."""
 EPSILON_ERROR = 0.01
-"""Precision of the PRV accountant; contained in its upper bound."""
+"""Permitted error in the PRV privacy accountant's ε. The upper bound that it reports includes this error."""
 RDP_LOOSENESS = 0.7
 """The PRV accountant's noise multiplier is searched between this share of the RDP accountant's and all of it."""
 NOISE_HALVINGS = 6
 """Number of bisection steps in the search for the noise multiplier. The result is at most 0.5% above the minimum."""
 DISAGREEMENT = 0.02
-"""Relative slack when the two accountants are compared."""
+"""Relative tolerance when the ε values of the PRV and RDP privacy accountants are cross-checked."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

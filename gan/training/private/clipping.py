@@ -69,20 +69,20 @@ class _LayerPass:
 
 
 def clipped_sum(network: nn.Module, images: Tensor, loss: Loss, *, clip: float) -> list[Tensor]:
-    """Sum over `images` of the gradients of `loss`, each scaled down to a norm of `clip`.
+    """Return the sum of the per-image gradients of `loss`, each clipped to a norm of at most `clip`.
 
     Args:
         network: only convolutions and linear layers have parameters, each layer runs once, and no image
             influences the score of another.
-        images: (N, …).
-        loss: from scores to the sum of the images' losses.
-        clip: largest norm.
+        images: the network's input, with shape (N, …).
+        loss: maps the network's scores to the sum of the images' losses.
+        clip: maximum Euclidean norm of one image's gradient.
 
     Returns:
         One tensor per parameter of `network`, in its order.
 
     Raises:
-        ConfigError: a parameter whose gradients per image are not known.
+        ConfigError: per-image gradients cannot be computed for one of the parameters.
     """
     uses = _run(network, images, loss)
     norms = torch.stack([use.squared_norms() for use in uses]).sum(0).sqrt()

@@ -54,7 +54,7 @@ def changes(before: TrainingConfig) -> tuple[str, ...]:
 
 
 def check_recipe(config: TrainingConfig) -> None:
-    """Refuse a configuration that `private_recipe` would change."""
+    """Reject a configuration that uses features which differentially private training cannot support."""
     if private_recipe(config) != config:
         raise ConfigError(
             "this is not a configuration for private training "

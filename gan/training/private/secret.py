@@ -49,7 +49,7 @@ class Secret:
         return np.frombuffer(stream, dtype="<u8").astype(np.uint64, copy=False)
 
     def sample(self, step: int, *, records: int, rate: float) -> NDArray[np.int64]:
-        """Return the indices of a step's records. Each is included independently with probability `rate`."""
+        """Draw the Poisson sample of one DP-SGD step: each index below `records` is included with probability `rate`."""
         threshold = np.uint64(min(int(rate * 2.0**64), 2**64 - 1))
         return np.flatnonzero(self.words("sample", step, records) < threshold)
 

@@ -1,11 +1,12 @@
-"""Training whose discriminator is differentially private (DP-SGD); the generator sees data through it alone.
+"""Train the discriminator with differential privacy (DP-SGD). The generator learns only from the discriminator.
 
-A step: every record (an image, or a person by one of their images) is in with the same probability; the
-gradients of their scores are clipped one by one and added; Gaussian noise is added; then the gradient on
-generated images, which no record has touched, joins it. Scores of real images are never written anywhere.
+A record is the protected unit: an image, or a person represented by one of their images. Each step samples
+every record with the same probability, clips each one's gradient, sums them and adds Gaussian noise. It then
+adds the gradient on generated images, which uses no record. Scores of real images are never written anywhere.
 
-The accountant assumes that one more record changes this sum by at most the clipping norm. So whatever is random about a
-real image is drawn from the secret for its record, and the public stream of the step never depends on the sample.
+The accountant assumes that one more record changes this sum by at most the clipping norm. So every random
+choice about a real image is derived from the run's secret key and its record, and the step's public random
+numbers never depend on the sample.
 """
 
 from __future__ import annotations
@@ -43,10 +44,13 @@ Indices = NDArray[np.int64]
 
 
 def settle(config: TrainingConfig, training: FaceSet) -> TrainingConfig:
-    """Return `config` with the smallest noise multiplier that meets the budget, unless it already sets one.
+    """Return `config` with the smallest DP-SGD noise multiplier that meets its privacy budget.
+
+    A multiplier that is already set is kept.
 
     Raises:
-        PrivacyError: too few records, unnamed people, or a budget that nothing keeps to.
+        PrivacyError: the data set is too small, lacks required identities, or no amount of noise meets the
+            budget.
     """
     check_recipe(config)
     privacy = config.privacy
@@ -82,17 +86,20 @@ def records_of(faces: FaceSet, unit: PrivacyUnit) -> list[Indices]:
 def open_private_trainer(
     folder: Path, *, config: TrainingConfig, training: FaceSet, device: Device, group: Group, compiled: bool
 ) -> PrivateTrainer:
-    """Return the DP-SGD trainer of a run folder; see `open_secret`."""
+    """Create a DP-SGD trainer that uses the secret noise key of the run folder `folder`."""
     return PrivateTrainer(
         config, training, device, secret=open_secret(folder, group=group, compiled=compiled)
     )
 
 
 def open_secret(folder: Path, *, group: Group, compiled: bool) -> Secret | None:
-    """Return the secret of a run folder, or a new one if the folder has no checkpoint yet.
+    """Return a private run's secret noise key. A new key is created if the folder has no checkpoint yet.
+
+    Returns None if the run has a checkpoint but its key was deleted.
 
     Raises:
-        ConfigError: several processes, or compiled kernels.
+        ConfigError: training uses several processes or `torch.compile`, which private training does not
+            support.
     """
     if group.size > 1 or compiled:
         raise ConfigError("private training runs only in one process, without --compile")
@@ -107,7 +114,7 @@ class PrivateTrainer(Trainer):
         config: a configuration with a noise multiplier, as `settle` returns it.
         faces: the training images with their people.
         device: where to compute.
-        secret: what the draws come from; None for a run that is over.
+        secret: the key from which sampling and noise are derived. None for a finished run.
     """
 
     def __init__(
@@ -153,19 +160,22 @@ class PrivateTrainer(Trainer):
         return require_secret(self._secret)
 
     def _members(self) -> Indices:
-        """Return the indices of the records that are sampled in this step."""
+        """Return the indices of the privacy units (images or people) that this step samples."""
         return self._draws().sample(self.step, records=len(self._records), rate=self.mechanism.sample_rate)
 
     def _words(self, purpose: str) -> NDArray[np.uint64]:
-        """Return a secret random integer for each sampled record. It does not depend on which others were sampled."""
+        """Return a secret random integer for each sampled image or person, independent of which others were sampled."""
         return self._draws().words(purpose, self.step, len(self._records))[self._members()]
 
     def _uniform(self, purpose: str) -> Tensor:
-        """Return a secret uniform float64 in [0, 1) for each sampled record."""
+        """Return a secret uniform float64 in [0, 1) for each image or person that this step samples."""
         return torch.from_numpy((self._words(purpose) >> np.uint64(64 - UNIT_BITS)) * 2.0**-UNIT_BITS)
 
     def _real_batch(self, draw: torch.Generator) -> Tensor:
-        """Sample real images with the secret. `draw` is not used, so that the latents do not depend on the sample."""
+        """Sample this step's real images using the secret key.
+
+        The public random generator `draw` is not used, so that the latents do not depend on the sample.
+        """
         members, which = self._members(), self._words("image")
         chosen = [
             self._records[m][int(w % len(self._records[m]))] for m, w in zip(members, which, strict=True)
@@ -179,7 +189,10 @@ class PrivateTrainer(Trainer):
         return batch
 
     def _shift_real(self, real: Tensor, moves: Tensor) -> Tensor:
-        """Shift real images by secret per-record offsets. `moves` is ignored, because it depends on batch positions."""
+        """Augment real images by shifting each by a random offset that is derived from the secret key.
+
+        The public offsets `moves` are ignored, because they depend on an image's position in the batch.
+        """
         reach = self.config.shift
         own = torch.stack([self._uniform("shift-row"), self._uniform("shift-column")], dim=1)
         return shifted(real, (own * (2 * reach + 1)).long(), reach=reach) if len(real) else real
@@ -277,7 +290,7 @@ class PrivateTrainer(Trainer):
         return {**super().state(), "dp_history": [history], "dp_secret": fingerprint, DRAWS: self._drawn}
 
     def restore(self, state: Mapping[str, object]) -> None:
-        """Continue from `state`, after checking that its accounting history and secret are this run's."""
+        """Resume from a saved training state, after checking that its privacy accounting and noise key are this run's."""
         super().restore(state)
         expected = [[self.mechanism.noise_multiplier, self.mechanism.sample_rate, self.step]]
         if state.get("dp_history") != expected:
