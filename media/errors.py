@@ -8,7 +8,7 @@ USAGE = ExitCode.USAGE
 REFUSED = ExitCode.REFUSED
 
 GOT_CHARACTERS_MAX = 300
-"""An error's `got` text is cut to this length, because it may quote an untrusted file."""
+"""Maximum length of `ExplainedError.got`, the offending value, which may quote an untrusted file."""
 
 
 class ExplainedError(ReportedError):

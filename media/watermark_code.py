@@ -21,7 +21,10 @@ from .files.file_names import NUMBERING_FILE as NUMBERING_FILE  # noqa: PLC0414 
 
 CODE_BYTES: Final = 8
 COMMITMENT_BYTES: Final = 4
-"""A code starts with this many bytes of the batch's seed commitment. The rest is the generator index, as a u32."""
+"""A watermark code starts with this many bytes of the commitment to its batch's seed.
+
+The rest is the image's number in the batch (its generator index), as a u32.
+"""
 
 WATERMARK: Final = "watermark"
 """The key of the code of facechain's own watermark in a manifest's registration assertion."""
@@ -30,7 +33,7 @@ TRUSTMARKED: Final = "trustmark"
 
 NUMBERING_FORMAT: Final = "facechain-watermarks-1"
 NUMBERING_BYTES_MAX: Final = 2**28
-"""The largest numbering file that is read: enough for two million names of a hundred characters."""
+"""Maximum size of a `NUMBERING_FILE`: enough for two million image names of a hundred characters."""
 NUMBERS: Final = range(2**32)
 
 

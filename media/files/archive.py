@@ -30,7 +30,7 @@ ARCHIVE_STARTS: Final = (b"PK\x03\x04", b"PK\x05\x06")
 """The signatures that start a zip archive with members and an empty one."""
 
 ENTRY_BYTES: Final = 256
-"""The central directory may use this many bytes for each permitted member, on average."""
+"""A zip archive's central directory may use this many bytes for each permitted member, on average."""
 
 _ENTRY_START: Final = b"PK\x01\x02"
 _LOCAL_HEADER_BYTES: Final = 30

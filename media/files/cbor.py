@@ -13,7 +13,10 @@ from ...consensus.base.errors import DecodeError
 
 DEPTH_MAX: Final = 32
 ANY_KEYS_BYTES_MAX: Final = 2**14
-"""Longer input may use only text and bytes as map keys, because other keys can be crafted to cause hash collisions."""
+"""CBOR input of more bytes than this may use only text and bytes as map keys.
+
+Other keys can be crafted to cause hash collisions.
+"""
 
 SIMPLE: Final = {20: False, 21: True}
 """CBOR's simple values for false and true."""

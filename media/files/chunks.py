@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from ...consensus.base.errors import DecodeError
 
 CHUNKS_MAX: Final = 2**17
-"""Most chunks parsed in one file. libpng writes 8 kB of pixel data per chunk, so this allows a gigabyte."""
+"""Maximum number of chunks parsed in one file. At libpng's 8 kB of pixel data per chunk, this allows a gigabyte."""
 
 PNG_START: Final = 8
 WEBP_START: Final = 12

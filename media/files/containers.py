@@ -25,7 +25,10 @@ from .nesting import ADVICE, NestingBudget
 from .source import FILES_MAX, FolderSource, Source, ZipSource, check_count, unreadable
 
 Location = tuple[tuple[FolderSource | ZipSource, str], ...]
-"""The (source, name) of each archive that encloses a file, outermost first, followed by that of the file itself."""
+"""The place of a file in nested archives, as (folder or archive, name in it) pairs.
+
+The outermost archive comes first, and the file itself last.
+"""
 
 
 @contextmanager
@@ -67,7 +70,7 @@ def walk_container(
 
 
 class _ArchiveOpener:
-    """Opens the nested archives below one path, within one `NestingBudget`. `stack` closes them."""
+    """Opens the nested zip archives below one path, under shared size limits. The ExitStack `stack` closes them."""
 
     def __init__(
         self,
@@ -131,7 +134,7 @@ class _ArchiveOpener:
                 yield from opener.walk(opener.open_member(source, name), location, on_open)
 
     def _archives_in(self, source: FolderSource | ZipSource, depth: int) -> list[str]:
-        """Return the names of the archives in a source, after checking them against the limits."""
+        """Return the names of the zip files in a folder or archive, after checking the nesting and size limits."""
         names = [
             name for name in source.names if is_archive_name(name) and not _is_really_an_image(source, name)
         ]

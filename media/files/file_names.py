@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from zipfile import ZipInfo
 
 NUMBERING_FILE: Final = "facechain-watermarks.json"
-"""The sidecar file in which `facechain mark` records the watermark numbers of a folder."""
+"""The name of the JSON file in which `facechain mark` records the number in each image's watermark."""
 LITTER_NAMES: Final = frozenset({"thumbs.db", "ehthumbs.db", "desktop.ini", "picasa.ini", "icon\r"})
 """Lower-case names of files that operating systems and image viewers leave in folders."""
 
@@ -34,14 +34,17 @@ _KANA_OR_HAN: Final = "[\u3005-\u3007\u3040-\u30ff\u4e00-\u9fff]"
 _JAPANESE: Final = re.compile(f"{_KANA_OR_HAN}{{2}}|(?<![A-Za-z]){_KANA_OR_HAN}(?![A-Za-z])")
 """Matches two adjacent Japanese characters, or one with no Latin letter next to it.
 
-A European name misread as Japanese has only single ones, each replacing an accented letter and the letter
-after it.
+It tells real Japanese file names from European ones that were decoded with a Japanese code page. In those, a
+lone Japanese character replaces an accented letter and the letter after it.
 """
 
 _HAN: Final = "\u4e00-\u9fff"
 _CHINESE: Final = re.compile(f"[{_HAN}]{{2}}")
 _CHINESE_WORD: Final = re.compile(f"(?<![A-Za-z{_HAN}])[{_HAN}]{{2,}}(?![A-Za-z{_HAN}])")
-"""Matches a Chinese word with no Latin letter next to it. GBK and Big5 misread `Hélène` as having two characters."""
+"""Matches a Chinese word with no Latin letter next to it.
+
+That excludes European names such as `Hélène`, in which decoding as GBK or Big5 produces Chinese characters.
+"""
 
 _CODE_PAGES: Final = (
     ("gb2312", _CHINESE),
@@ -49,9 +52,10 @@ _CODE_PAGES: Final = (
     ("gbk", _CHINESE_WORD),
     ("cp950", _CHINESE_WORD),
 )
-"""Code pages to try for names that are not UTF-8, narrowest first, each with a pattern that one name must match.
+"""The (code page, pattern) candidates for zip member names that are not UTF-8, in the order they are tried.
 
-A wrong guess gives wrong characters, but never turns the second byte of a character into a backslash.
+A code page is chosen only if at least one decoded name matches its pattern. A wrong guess gives wrong
+characters, but never turns the second byte of a character into a backslash.
 """
 
 

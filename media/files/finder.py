@@ -30,7 +30,10 @@ NAME_BYTES_MAX: Final = 255
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundImage:
-    """An image found in the user's paths, or a folder or archive that could not be read, whose `read` raises."""
+    """An image found in the paths that the user gave.
+
+    An unreadable folder or archive is also represented by one of these; calling its `read` raises the error.
+    """
 
     name: str
     """The path shown in messages, including the enclosing folder or archive."""
@@ -133,9 +136,10 @@ def split_images(
     beside: frozenset[str] = frozenset(),
     error: type[FileRejected] = FileRejected,
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Split a source's names into (images, other files). Raise `error` if it has no image.
+    """Split the file names of a folder or archive into (images, other files). Raise `error` if it has no image.
 
-    Both lists omit the watermark numbering file and the names in `beside`, which the caller reads itself.
+    Both lists omit `NUMBERING_FILE` and the names in `beside`, which are companion files that the caller
+    reads itself.
     """
     images: list[str] = []
     others: list[str] = []

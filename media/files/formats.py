@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 MAX_FILE_BYTES: Final = 192 * 2**20
-"""The largest image file that is read."""
+"""Maximum size of an image file that is read."""
 
 BRAND_BYTES: Final = 64
 """How many bytes of an ISO media file's `ftyp` box are searched for AVIF and HEIC brands."""

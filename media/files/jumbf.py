@@ -16,7 +16,7 @@ SUPERBOX: Final = b"jumb"
 HEADER_BYTES: Final = 8
 LABEL_BYTES_MAX: Final = 1024
 BOXES_MAX: Final = 5000
-"""Most direct children of one superbox."""
+"""Maximum number of boxes directly inside one JUMBF superbox (a box that contains other boxes)."""
 
 _LABEL_AT: Final = HEADER_BYTES + 17
 """Offset of a superbox's label: after the description box's header, its type (16 bytes) and its flags (1 byte)."""

@@ -24,9 +24,9 @@ def unlock(descriptor: int) -> None:
 
 
 def acquire(path: Path, flags: int, *, wait: bool, mode: int = 0o600, forks_keep: bool = True) -> ExitStack:
-    """Open `path` and lock it exclusively at once. Leaving the returned context closes it.
+    """Open `path` with the `os.open` flags, and lock it exclusively. Leaving the returned context closes the file.
 
-    With `forks_keep`, a child that was forked meanwhile goes on holding the lock after that.
+    If `forks_keep` is true, a child process that was forked meanwhile still holds the lock after that.
     """
     with ExitStack() as stack:
         descriptor = os.open(path, flags, mode)

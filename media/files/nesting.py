@@ -19,14 +19,17 @@ INNER_BYTES_RATIO: Final = 100
 
 CONTENT_BYTES: Final = 2**29
 CONTENT_BYTES_RATIO: Final = 1_032
-"""Files in nested archives may total `CONTENT_BYTES` plus this many times the size on disk: deflate's best ratio."""
+"""Files in nested archives may unpack to `CONTENT_BYTES` plus this many times the outer archives' size on disk.
+
+The value is the best compression ratio that deflate can reach.
+"""
 
 INNER_FILES: Final = 2**15
 DISK_BYTES_PER_FILE: Final = 16
-"""Nested archives may hold `INNER_FILES` files in total, plus one for every this many bytes on disk."""
+"""Nested archives may contain `INNER_FILES` files in total, plus one more per this many bytes of archive on disk."""
 
 FILES_PER_ARCHIVE: Final = 8
-"""Each nested archive counts as this many files, because opening it costs about as much as listing them."""
+"""Each nested archive counts as this many files towards the file limit, because opening it costs about as much."""
 
 ADVICE: Final = "if you trust it, unpack it and name the folder"
 
@@ -48,7 +51,7 @@ class NestingBudget:
         self._disk_bytes += size_bytes
 
     def reserve(self, sizes: Iterable[int]) -> None:
-        """Charge the archives nested in one archive to the budget, before any of them is unpacked.
+        """Count nested archives, given by their sizes in bytes, towards the limits before any is unpacked.
 
         An archive larger than `MAX_NESTED_BYTES` is refused separately and never unpacked, so its size does
         not count.

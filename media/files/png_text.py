@@ -75,7 +75,10 @@ def png_texts(data: bytes) -> Iterator[PngText]:
 
 
 def _inflate(packed: bytes, budget: int) -> tuple[bytes, bool, int]:
-    """Decompress at most `room` bytes. Return (data, whether it is complete, bytes to charge to the file's limit)."""
+    """Decompress a PNG text to at most `budget` bytes.
+
+    Return (data, whether it is complete, number of bytes to count towards `INFLATED_BYTES_MAX`).
+    """
     if budget <= 0:
         return b"", False, 0
     inflater = zlib.decompressobj()

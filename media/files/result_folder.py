@@ -20,16 +20,16 @@ from .source import read_path
 from .writing import Durability, write_file
 
 RESULT_GROWTH_MAX: Final = 2
-"""A result may be this many times `MAX_FILE_BYTES`, since it is re-encoded or gains a manifest."""
+"""An output file may be this many times `MAX_FILE_BYTES`, since it is re-encoded or gains a C2PA manifest."""
 
 
 class ResultFolder:
-    """An output folder during one run of a command."""
+    """The folder into which one invocation of a command writes one output file per input image."""
 
     def __init__(self, path: Path | str) -> None:
         self.path = Path(path)
         self._sources: dict[str, str] = {}
-        """The input image behind each output name that this run wrote or found."""
+        """Maps each output file name that this command wrote or found to the name of its input image."""
 
     @contextmanager
     def locked(self, *, wait: bool = True) -> Iterator[None]:
@@ -49,7 +49,10 @@ class ResultFolder:
         return os.path.lexists(self.path / name)
 
     def create(self, image: FoundImage, data: bytes, durability: Durability = Durability.CONTENT) -> bool:
-        """Write an image's result atomically, or return False if its name is taken. The caller holds the lock."""
+        """Write `data` atomically as the output file of `image`. Return False if a file of that name exists.
+
+        The caller must be inside `locked()`.
+        """
         target = self.path / image.output_name
         if self.has(image.output_name):
             return False
@@ -69,7 +72,10 @@ class ResultFolder:
         return self._sources.get(image.output_name, image.name) != image.name
 
     def read_existing(self, image: FoundImage, is_result: Callable[[bytes], bool]) -> bytes:
-        """Return the file that has an image's output name. Raise TargetExistsError unless `is_result` accepts it."""
+        """Return the content of an image's existing output file.
+
+        Raise TargetExistsError unless `is_result(content)` confirms that the file was made from this image.
+        """
         name, target = image.output_name, self.path / image.output_name
         if target.is_file() and is_result(data := read_path(str(target), RESULT_GROWTH_MAX * MAX_FILE_BYTES)):
             self._sources.setdefault(name, image.name)

@@ -23,7 +23,7 @@ from .file_names import is_litter, litter_of
 from .formats import MAX_FILE_BYTES
 
 FILES_MAX: Final = 2**21
-"""Most files in one folder or archive: twice the number of images in the largest batch part."""
+"""Maximum number of files in one folder or archive: twice the most images that one statement can register."""
 
 NAME_SHOWN_MAX: Final = 300
 """Error messages cut a zip member's name to this length; an archive may declare 65,535 characters."""
@@ -171,10 +171,11 @@ class ZipSource:
         lenient: bool = False,
         error: type[FileRejected] = FileRejected,
     ) -> None:
-        """List and check the members. Pass the archive's `size_bytes` if `path` is only a name for messages.
+        """List and check the members of a zip archive.
 
-        With `lenient`, every member that `zipfile` can read is accepted, whatever its name, type or compression.
-        A repeated name gets a number and a NUL as a prefix, which `path_of` removes.
+        Pass the archive's `size_bytes` if `path` is only a name for messages. With `lenient`, every member
+        that `zipfile` can read is accepted, whatever its name, type or compression. A repeated name gets a
+        number and a NUL as a prefix, which `path_of` removes.
         """
         self._lenient = lenient
         self.litter_count = 0
@@ -229,11 +230,11 @@ class ZipSource:
             return file.read(HEAD_BYTES)
 
     def path_of(self, name: str) -> str:
-        """Return a member's path, without the prefix of a repeated name."""
+        """Return a zip member's path, without the number that was prefixed to make a duplicate name unique."""
         return name.rpartition("\0")[2]
 
     def stored_name(self, name: str) -> str:
-        """Return a member's name as `zipfile` decodes it, without corrections."""
+        """Return a zip member's name as `zipfile` decodes it, without this module's correction of its encoding."""
         return self._members[name].filename
 
     def size_of(self, name: str) -> int:

@@ -23,7 +23,10 @@ from .locks import lock
 
 _NAME: Final = re.compile(r"\.facechain-[0-9a-f]{16}\.tmp")
 _FOLDER_SUFFIX: Final = ".d"
-"""A temporary folder is named after a temporary file plus this suffix, and shares its lock: NFS cannot lock folders."""
+"""The suffix that turns a temporary file's name into that of a temporary folder.
+
+The lock on the file stands for the folder too, because NFS cannot lock folders.
+"""
 
 NEW_FILE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 

@@ -49,7 +49,10 @@ def is_featureless(unit: bytes) -> bool:
 
 
 def score_of(unit: bytes, distance: int) -> int:
-    """Convert a Hamming distance into a match score from 0 to 100. Only an identical file scores 100."""
+    """Convert the Hamming distance between two ISCC codes of the same type as `unit` into a score from 0 to 100.
+
+    Only an Instance-Code, which identifies the exact file, scores 100.
+    """
     bits = 8 * BODY_BYTES
     return 100 if unit.startswith(INSTANCE_CODE) else min(99, 100 * (bits - distance) // bits)
 

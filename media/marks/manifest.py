@@ -34,9 +34,12 @@ UNMARKED: Final = "unmarked_file"
 LOOK: Final = "look"
 """The key of the perceptual hash in the registration assertion."""
 SEED: Final = "watermark_seed"
-"""The registration assertion's key for the random seed behind the watermark code. It is never a generator's seed."""
+"""The key of the watermark's random seed in the C2PA assertion that facechain adds to a manifest.
+
+This seed is public, so it is never the seed from which a model generated images.
+"""
 CONTENT: Final = "content"
-"""The registration assertion's key that declares the image a photograph with replaced faces."""
+"""The key in facechain's C2PA registration assertion that declares the image a photograph with replaced faces."""
 MODEL: Final = "model"
 MODEL_VERSION: Final = "model_version"
 GENERATOR: Final = "generator"
@@ -45,7 +48,7 @@ GENERATOR: Final = "generator"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """The network, author and model that a marker names in its manifests. These are the provider's own claims."""
+    """The network, author and model that a `Marker` names in the C2PA manifests that it signs. None is verified."""
 
     network: bytes | None = None
     author: bytes | None = None
@@ -55,7 +58,10 @@ class Origin:
     model: Model | None = None
     """The model's name and version. If it has a hash of its weights, that overrides `generator`."""
     has_replaced_faces: bool = False
-    """True for anonymised photographs. Their manifests omit fingerprints, because the original would match them."""
+    """True for anonymised photographs.
+
+    Their manifests omit perceptual hashes, because the original photograph would match them.
+    """
 
 
 def describe_registration(

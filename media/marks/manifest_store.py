@@ -37,7 +37,7 @@ FINGERPRINT: Final = "io.iscc.v0"
 """The identifier of ISCC (ISO 24138) in C2PA's list of soft binding algorithms."""
 
 SAID_BYTES_MAX: Final = 2**18
-"""Most bytes of assertions decoded from one manifest. Empty CBOR lists take 64 times their size in memory."""
+"""Maximum bytes of assertions decoded from one C2PA manifest. Decoded CBOR can take 64 times its size in memory."""
 
 MANIFESTS_MAX: Final = 100
 INFLATED_BYTES_MAX: Final = 2**24
@@ -156,7 +156,7 @@ def newest_alone(store: bytes) -> bytes:
 
 
 def store_of(store: bytes, manifest: bytes) -> bytes:
-    """Build a manifest store that has the description box of `store` and only the given manifest."""
+    """Build a C2PA manifest store that contains only `manifest`, reusing the JUMBF description box of `store`."""
     description = media_box(*next(jumbf.boxes(_inside(store))))
     return media_box(jumbf.SUPERBOX, description + media_box(jumbf.SUPERBOX, manifest))
 

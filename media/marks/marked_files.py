@@ -100,7 +100,10 @@ def mark_files(
 
 
 def _check_not_anonymized(image: FoundImage, others: frozenset[str]) -> None:
-    """Refuse an image that is in a folder of anonymised photographs. `others` lists the non-image files beside it."""
+    """Raise MarkError if an image is in an output folder of `facechain anonymize`.
+
+    `others` lists the non-image files of the folder or archive in which the image was found.
+    """
     is_packed = bool(image.inside) and image.given.is_file()
     path = image.given if is_packed else image.given / image.inside
     records = (str(folder / RECORD_FILE) for folder in PurePosixPath(image.inside).parents)
@@ -119,7 +122,11 @@ class _MarkedFolder(ResultFolder):
         """The watermark seed and number reserved for each output name that is not yet written."""
 
     def reserve_numbers(self, names: Sequence[str]) -> None:
-        """Reserve new watermark numbers for names without a copy. An old number may belong to a delivered image."""
+        """Allocate a watermark number for each output file name that does not exist yet.
+
+        A name that had a number before gets a new one, because an image with the old number may have been
+        delivered.
+        """
         wanted = [name for name in names if self._has_watermarks and not self.has(name)]
         if not wanted:
             return
@@ -145,7 +152,10 @@ class _MarkedFolder(ResultFolder):
         )
 
     def _mark(self, image: FoundImage, data: bytes) -> tuple[str, ...] | None:
-        """Mark an image, write it and return its notes. Return None if another process wrote that name meanwhile."""
+        """Mark an image, write its output file, and return notes on what the copy could not preserve.
+
+        Return None if another process wrote a file of that name meanwhile.
+        """
         name = image.output_name
         if name not in self._numbers:
             self.reserve_numbers([name])

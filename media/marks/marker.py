@@ -46,7 +46,10 @@ class MarkOptions:
     """The user's choices that apply to every image that a marker signs."""
 
     source_type: SourceType | None = None
-    """The origin to declare. None means generated, unless the file is more specific. `COMPOSITE` permits photographs."""
+    """How the image is declared to have been made. `COMPOSITE` also permits marking photographs.
+
+    None declares it generated, unless its metadata already states a more specific synthetic type.
+    """
     remove_prompts: bool = False
 
 
@@ -63,7 +66,7 @@ class MarkedFile:
 
     @classmethod
     def of(cls, data: bytes, notes: tuple[str, ...], pixels: Pixels, registration: dict[str, str]) -> Self:
-        """Build the result, reusing the hashes that the manifest's registration assertion already has."""
+        """Build a `MarkedFile`, reusing the hex hashes in `registration`, the assertion written to its C2PA manifest."""
         look = bytes.fromhex(registration[LOOK]) if LOOK in registration else perceptual_hash(pixels)
         digest = bytes.fromhex(registration["pixel_hash"])
         return cls(data=data, notes=notes, pixels=pixels, pixel_hash=digest, look=look)
@@ -158,7 +161,7 @@ class Marker:
         return MarkedFile.of(marked, written.notes, pixels, registration)
 
     def using(self, origin: Origin, options: MarkOptions | None = None) -> Marker:
-        """Return a marker with the same signer, but another origin and optionally other options."""
+        """Return a copy of this marker with the network, author and model of `origin`, and any new `options`."""
         other = copy.copy(self)
         other._origin, other._options = origin, options or self._options  # noqa: SLF001 - its own class
         return other

@@ -19,7 +19,7 @@ from ..errors import MarkError
 
 VERSION_BYTES_MAX: Final = 64
 VERSION_DETAIL: Final = "model_version"
-"""The key under which a stage's details hold the model's version."""
+"""The key of the model's version in the details of a `training` provenance stage."""
 DISCLOSURE: Final = "c2pa.ai-disclosure"
 ANY_MODEL_TYPE: Final = "c2pa.types.model"
 """The generic model type for the AI disclosure. C2PA's other types name file formats, which are unknown here."""
@@ -61,7 +61,7 @@ class Model:
         return model_label(self.name, self.version)
 
     def stage(self) -> Stage:
-        """Return the `training` stage that describes this model on the chain."""
+        """Return the `training` provenance stage that describes this model on the chain."""
         return Stage(
             stage_type=StageType.TRAINING,
             artifact=self.weights or bytes(HASH_BYTES),
@@ -84,7 +84,7 @@ class Model:
 
 
 def version_in(stage: Stage) -> str | None:
-    """Return the model version in a `training` stage's details, or None."""
+    """Return the model version in the details of a `training` provenance stage, or None if it states none."""
     return dict(stage.details).get(VERSION_DETAIL)
 
 

@@ -35,9 +35,15 @@ from .manifest_store import find_store
 from .stores import Store
 
 EMBEDDED_IMAGES_MAX: Final = 16
-"""Most images embedded in one JPEG that are cleaned. A prompt in any further one makes `check_gone` fail."""
+"""Maximum number of images embedded in one JPEG from which prompts are removed.
+
+A prompt in any further image makes `check_gone` fail.
+"""
 TELLING_BYTES: Final = 24
-"""Removed texts of at least this length are searched for elsewhere in the file. Shorter ones could match by chance."""
+"""After a prompt of at least this many bytes is removed, the file is searched for remaining copies of it.
+
+Shorter texts could match by chance.
+"""
 
 HIDDEN_NAMES: Final = (b"stealth_pnginfo", b"stealth_pngcomp", b"stealth_rgbinfo", b"stealth_rgbcomp")
 """Signatures of "stealth pnginfo", text hidden column by column in the lowest bits of the alpha or RGB samples."""
@@ -143,7 +149,10 @@ def _padded(jpeg: bytes, size: int) -> bytes:
 
 
 def _find_hidden(frame: Frame) -> tuple[slice, int] | None:
-    """Return (channels, number of columns) of the pixels whose lowest bits hide text, or None if there is none."""
+    """Locate a "stealth pnginfo" prompt hidden in the lowest bits of a frame's pixels.
+
+    Return (slice of colour channels, number of pixel columns) that it occupies, or None if there is none.
+    """
     corner = frame.crop((0, 0, min(frame.width, -(-HIDDEN_HEAD_BITS // frame.height)), frame.height))
     for channels in (slice(3, RGBA), slice(0, 3)):
         columns = corner[..., channels].swapaxes(0, 1)

@@ -47,7 +47,11 @@ def read_marks(data: bytes, *, roots: bytes = b"", trust: TrustLists = NO_TRUST)
 
 
 def read_watermarks(data: bytes, trustmarks: TrustMarkReader) -> dict[str, str | None]:
-    """Return an image's `watermark` or else its `trustmark` in hex, or why they were `watermark_not_checked`."""
+    """Read an image's watermark, and return a dict with three keys, of which at most one is not None.
+
+    `watermark` is facechain's code in hex, and `trustmark` is the code in an Adobe TrustMark.
+    `watermark_not_checked` says why the image could not be decoded.
+    """
     result: dict[str, str | None] = dict.fromkeys(("watermark", "trustmark", "watermark_not_checked"))
     try:
         pixels = decode_image(data)

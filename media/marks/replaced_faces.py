@@ -22,7 +22,10 @@ _START_BYTES: Final = 4_096
 
 
 def record_above(path: Path) -> Path | None:
-    """Return the nearest anonymisation record in a folder above `path` or above its link target, or None."""
+    """Return the record file that `facechain anonymize` left in the closest parent folder of `path`, or None.
+
+    If `path` is a symbolic link, the parent folders of its target are searched first.
+    """
     places = (path.resolve(), Path(os.path.abspath(path)))  # noqa: PTH100 - this one must not follow links
     for folder in dict.fromkeys(folder for place in places for folder in place.parents):
         file = folder / RECORD_FILE

@@ -46,7 +46,7 @@ class Signer:
         self._command = command
 
     def sign(self, builder: Any, media_type: str, data: bytes) -> bytes:
-        """Sign the manifest in `builder`, and return the image `data` with it embedded.
+        """Sign the manifest in the C2PA library's `builder`, and return the image file `data` with it embedded.
 
         Raises:
             MarkError: the signing command, the time stamp authority or the C2PA library failed.

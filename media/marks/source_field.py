@@ -38,11 +38,13 @@ class SourceType(StrEnum):
 
 
 def choose_source(data: bytes, declared: SourceType | None = None) -> str:
-    """Return the URI of the most specific source type that the file or the user states; by default `TRAINED`.
+    """Return the URI of the IPTC Digital Source Type with which to mark an image file.
+
+    It is the most specific synthetic type that the file states or the user `declared`; by default `TRAINED`.
 
     Raises:
-        MarkError: the file says that a camera took it and it is not declared a composite, or it states
-            another origin and nothing is declared.
+        MarkError: the file says that a camera took it, and the user did not declare a composite. Also raised
+            if the file states any other non-synthetic origin, and the user declared nothing.
     """
     facts = read_manifest_facts(data)
     fields = [term_of(address) for address in read_sources(data)]

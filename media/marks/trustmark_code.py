@@ -19,7 +19,7 @@ SCHEMA: Final = 2
 """TrustMark's error correction schema BCH_4: a 68-bit payload, in which up to 4 wrong bits are corrected."""
 
 ENDING: Final = "1010"
-"""The 4 bits appended to the 64-bit code to identify it as facechain's. Others pad shorter payloads with zeros."""
+"""The 4 bits appended to a 64-bit code to identify a TrustMark as facechain's. Other programs pad with zeros."""
 
 _OWN: Final = re.compile(f"[01]{{{8 * CODE_BYTES}}}{ENDING}")
 

@@ -17,7 +17,10 @@ class TrustMarkReader:
     """Reads TrustMarks, loading the models only when the first image needs them."""
 
     def __init__(self, models: Path | None, warn: Callable[[str], None] = lambda _line: None) -> None:
-        """Use the models in the folder `models`, or the package's own. `warn` is called once if they fail to load."""
+        """Read with the TrustMark models in the folder `models`; None means the `trustmark` package's own folder.
+
+        `warn` is called once with a message if the models fail to load.
+        """
         self._models = models
         self._warn = warn
         self._opened: TrustMarks | None = None

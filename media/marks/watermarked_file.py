@@ -26,20 +26,29 @@ from ..reencoding.written import Written
 from .watermarking import OWN, Watermarks
 
 SAVING: Final[Mapping[Format, Mapping[str, Any]]] = MappingProxyType({item: {} for item in WRITERS})
-"""The formats that can be watermarked. The options are empty, because each file is re-encoded with its own settings."""
+"""The image formats that can be watermarked, as keys.
+
+The values (encoder options) are empty, because each file is re-encoded with its own settings.
+"""
 
 COLOURED: Final = frozenset({"RGB", "RGBA"})
 """Pillow's RGB modes. Unused here, and kept because the name was released."""
 
 GAINS: Final = (1.0, 1.5, 2.0)
-"""Strength multipliers tried in turn on an image with alpha, whose transparent regions carry no watermark."""
+"""Watermark strength multipliers that are tried in turn on an image with alpha.
+
+Transparent regions carry no watermark, so the rest may need a stronger one.
+"""
 ALPHA_GAIN_MAX: Final = 4
-"""A translucent pixel shows only part of a change, so its change is amplified, by at most this factor."""
+"""Maximum factor by which the watermark is amplified in translucent pixels, which show only part of it."""
 
 TRIAL_QUALITY: Final = 50
 """A watermark counts as sturdy if it can still be read from a JPEG copy of this quality."""
 TRIAL_SCALE: Final = 0.9
-"""The test JPEG is scaled by this factor. Unscaled, a JPEG of the same quality would be copied without loss."""
+"""The factor by which an image is scaled before a JPEG copy tests its watermark's robustness.
+
+Without scaling, a JPEG of the same quality would pass through the test without loss.
+"""
 TRIAL_PIXELS: Final = 2**22
 
 

@@ -30,29 +30,32 @@ from .working_copy import (
 THUMBNAIL_SIDE: Final = 32
 CROP_SEARCH_SIDE: Final = 56
 CROP_SHARES: Final = tuple(0.955**step for step in range(19))
-"""The crop sizes that are tried, as fractions of the reference's side: from 100% down to 44%."""
+"""The crop sizes tried when locating a cropped copy, as fractions of the original's side length: 100% to 44%."""
 
 CORRELATION_MIN: Final = 0.3
-"""Lowest normalised cross-correlation at which a proposed placement is worth refining."""
+"""Minimum normalised cross-correlation at which a proposed alignment of two images is worth refining."""
 
 KEYPOINT_SIDES: Final = (192, 640)
 """Images are scaled so that their longer side is in this range, in pixels, before keypoints are detected."""
 
 REFERENCE_KEYPOINTS: Final = 800
 IMAGE_KEYPOINTS: Final = 4_000
-"""Most keypoints in the checked image. It exceeds `REFERENCE_KEYPOINTS`, since added text attracts the strongest."""
+"""Maximum number of SIFT keypoints in the image being checked.
+
+It exceeds `REFERENCE_KEYPOINTS`, because text added to a copy takes up the strongest keypoints.
+"""
 
 KEYPOINT_MATCHES_MIN: Final = 5
 NEAREST_RATIO: Final = 0.8
 """Lowe's ratio test: a keypoint's best match must be nearer than this fraction of the second best's distance."""
 
 REFINING_SIDES: Final = {32: 10, 96: 6, 224: 3}
-"""The resolutions at which a placement is refined, each with its maximum number of Gauss-Newton steps."""
+"""Maps each side length in pixels at which an alignment is refined to its maximum number of Gauss-Newton steps."""
 
 DISTINCT_FROM: Final = 0.004
 SETTLED_PIXELS: Final = 0.05
 STRETCH_MAX: Final = 2.5
-"""Largest factor by which a placement may change the aspect ratio."""
+"""Maximum factor by which the transform that aligns two images may change the aspect ratio."""
 
 SHEAR_MAX: Final = 0.1
 SHARED_PIXELS_MIN: Final = 48
@@ -86,7 +89,10 @@ def _proposals(image: WorkingCopy, reference: WorkingCopy) -> Iterator[Placement
 
 
 def _refined(image: WorkingCopy, reference: WorkingCopy, placement: Placement, side: int) -> Placement | None:
-    """Refine an alignment at a resolution of `side` pixels. Return None if it is or becomes implausible."""
+    """Refine the affine transform that aligns two images, comparing them at up to `side` pixels a side.
+
+    Return None if the transform is implausible, or if the images hardly overlap.
+    """
     if not _is_plausible(placement, image, reference):
         return None
     grid = SharedGrid(image.luma, reference.luma, placement, side)
@@ -125,7 +131,11 @@ def _detail(luma: Array, width: int, height: int) -> Array:
 
 
 def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
-    """Yield the placement of the view that correlates best with the whole reference, if it correlates enough."""
+    """Yield the transform that aligns the image with the whole, uncropped reference image, if one fits.
+
+    `views` has a (thumbnail, transform) pair for each rotation and reflection of the image. The one that
+    correlates best with the reference is chosen, provided that it reaches `CORRELATION_MIN`.
+    """
     wanted = _detail(reference, THUMBNAIL_SIDE, THUMBNAIL_SIDE)
     scores = [
         cv2.matchTemplate(wanted, _detail(view, THUMBNAIL_SIDE, THUMBNAIL_SIDE), cv2.TM_CCOEFF_NORMED).item()
@@ -136,7 +146,10 @@ def _as_a_whole(views: list[tuple[Array, Placement]], reference: Array) -> Itera
 
 
 def _as_a_crop(views: list[tuple[Array, Placement]], reference: Array) -> Iterator[Placement]:
-    """Yield up to two placements at which a view correlates best with a crop of the reference."""
+    """Yield up to two transforms that align the image with a crop of the reference image, best correlation first.
+
+    `views` has a (thumbnail, transform) pair for each rotation and reflection of the image.
+    """
     small = resized(reference, CROP_SEARCH_SIDE / max(reference.shape))
     height, width = small.shape
     wanted = _detail(small, width, height)
@@ -185,10 +198,10 @@ def _by_keypoints(image: Array, reference: Array) -> Iterator[Placement]:
 
 
 def _step(overlay: Overlay) -> Array:
-    """Return one Gauss-Newton correction of a placement.
+    """Return one Gauss-Newton correction to the affine transform that aligns two images.
 
-    Brightness is fitted along with it. Areas that disagree lose their weight, so that an edit does not pull the rest
-    out of place, as it does with OpenCV's `findTransformECC`.
+    Brightness is fitted along with it. Areas that disagree are down-weighted, so that a local edit does not
+    distort the alignment. OpenCV's `findTransformECC` lacks that.
     """
     height, width = overlay.shared.shape
     image, reference = blurred(overlay.image, 0.8), blurred(overlay.reference, 0.8) / 128 - 1
@@ -218,7 +231,7 @@ def _steepness(luma: Array) -> Array:
 
 
 def _is_plausible(placement: Placement, image: WorkingCopy, reference: WorkingCopy) -> bool:
-    """Return whether a placement could result from scaling, rotating and mirroring, without much stretch or shear."""
+    """Return whether an affine transform is mostly scaling, rotation and mirroring, without much stretch or shear."""
     spans = extent(placement, image.size)
     if not np.isfinite(placement).all() or spans.min() < 4:
         return False

@@ -8,10 +8,10 @@ from typing import Final, Protocol, TypeVar
 from .comparison import Comparison, Outcome
 
 NOMINATED_MAX: Final = 32
-"""Most registrations to request from a perceptual hash search. Several may be of the same image."""
+"""Maximum number of registrations to request from a perceptual hash search. Several may be of the same image."""
 
 COMPARED_MAX: Final = 8
-"""Most distinct candidate images to compare pixel by pixel."""
+"""Maximum number of distinct candidate images to compare pixel by pixel."""
 
 
 class Nominated(Protocol):
@@ -39,10 +39,14 @@ C = TypeVar("C", bound=Compared)
 
 
 async def choose(nominated: Iterable[N], examine: Callable[[N], Awaitable[C | None]]) -> C | None:
-    """Return the best candidate: the oldest identical one, else the least changed, else the nearest uncompared one.
+    """Return the best match among the results of a perceptual hash search, or None if none matches.
 
-    `nominated` is sorted by distance. `examine` compares one candidate, or returns None to discard it. The
-    oldest is preferred so that nobody can claim the copies of an image by registering one of them.
+    `nominated` is sorted by Hamming distance. `examine` compares one candidate's pixels with the checked
+    image, or returns None to discard it.
+
+    The oldest identical candidate wins, so that nobody can claim the copies of an image by registering one of
+    them. Next comes the candidate with the smallest changed area. Candidates that could not be compared come
+    last, by Hamming distance.
     """
     distinct: dict[bytes, N] = {}
     for item in nominated:

@@ -26,11 +26,14 @@ COMPARED_SIDE_PIXELS: Final = 448
 """Longer side, in pixels, to which larger images are reduced for the full comparison."""
 
 SHOWN_SHARE_MIN: Final = 0.15
-"""Smallest fraction of the reference's area that a copy must show."""
+"""Minimum fraction of the registered image's area that a copy must show."""
 
 MISMATCH_MAX: Final = 0.22
 MISMATCH_PER_CHANGED_SHARE: Final = 0.35
-"""Lowers `MISMATCH_MAX` in proportion to the changed area, since small parts of unrelated faces are similar."""
+"""How much `MISMATCH_MAX`, the tolerated difference in fine detail, drops per fraction of area that changed.
+
+The less area is unchanged, the better it must agree, because small parts of unrelated faces are similar.
+"""
 
 CHANGED_SHARE_MAX: Final = 0.5
 AGREEING_SHARE_MIN: Final = 0.25
@@ -63,7 +66,10 @@ class Region:
 
     image: Box
     reference: Box
-    """The box in the reference. For content added outside the reference, an empty box at the nearest edge."""
+    """The box in the original (reference) image.
+
+    For content that was added outside the original, it is an empty box at the closest edge.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -145,7 +151,10 @@ def open_reference(data: bytes, *, file_hash: bytes, pixel_hash: bytes) -> Pixel
 def compare_file(
     image: Pixels, data: bytes | None, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare an image with the file of a registered one; None without a file that has the registered hashes."""
+    """Compare an image with the registered image whose file content is `data`.
+
+    Return None if `data` is None, or does not have the registered `file_hash` and `pixel_hash`.
+    """
     reference = None if data is None else open_reference(data, file_hash=file_hash, pixel_hash=pixel_hash)
     return None if reference is None else compare(image, reference)
 

@@ -17,7 +17,7 @@ SMOOTHING: Final = 0.9
 """Sigma, in pixels, of the Gaussian blur applied to both images before they are compared."""
 
 WINDOW: Final = 1.6
-"""Sigma of the neighbourhood over which a difference is averaged."""
+"""Sigma, in pixels, of the Gaussian window over which the difference between two images is averaged."""
 
 LUMA_TOLERANCE: Final = 8.0
 CHROMA_TOLERANCE: Final = 14.0
@@ -52,7 +52,7 @@ class Differences:
     """Where and how much two aligned images differ."""
 
     changed: Array
-    """True where the images differ, on the overlay's grid."""
+    """A boolean mask that is True where the two aligned images differ."""
     changed_share: float
     """The fraction of the overlapping area that differs."""
     agreeing_share: float
@@ -140,7 +140,10 @@ def _recoloured(reference: Array, image: Array, area: _Area, contrast: Array) ->
 
 
 def _regions(excess: Array) -> Array:
-    """Return the mask of changed areas: hysteresis thresholding of `excess`, with small gaps closed."""
+    """Return the mask of changed areas, given each pixel's difference relative to its tolerance (`excess`).
+
+    A connected area above 0.5 counts as changed if it exceeds 1 anywhere. Small gaps are closed.
+    """
     _, labels = cv2.connectedComponents((excess > 0.5).astype(np.uint8))
     changed = np.isin(labels, np.unique(labels[excess > 1])).astype(np.uint8)
     gap = max(excess.shape) // 64 * 2 + 1
@@ -148,7 +151,11 @@ def _regions(excess: Array) -> Array:
 
 
 def _mismatch(luma: Array, expected: Array, area: _Area, counted: Array) -> float:
-    """Return how much of the detail differs. Strong edges are capped, so that an outline alone does not decide."""
+    """Return how much the fine detail of two luma planes differs within the mask `counted`.
+
+    The result is 0 for a copy, and about 1 for unrelated images. Strong edges are down-weighted, so that a
+    shared outline alone does not decide.
+    """
     if not counted.any():
         return 1.0
     sigma = max(2.0, max(luma.shape) / 64)

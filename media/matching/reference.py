@@ -1,4 +1,7 @@
-"""Creates and compares references: thumbnails of unpublished images, with which the author's node confirms matches."""
+"""Creates thumbnails ("references") of unpublished images, and compares other images with them.
+
+The author's node uses them to confirm matches without having the images themselves.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from .comparison import Comparison, Outcome, compare
 
 REFERENCE_SIDE_PIXELS: Final = 256
 REFERENCE_BYTES_MAX: Final = 2**17
-"""Largest accepted reference file. Even pure noise compresses to half of this."""
+"""Maximum size of an unpublished image's JPEG thumbnail. Even pure noise compresses to half of this."""
 _QUALITY: Final = 85
 
 

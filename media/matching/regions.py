@@ -11,10 +11,10 @@ import numpy as np
 from .working_copy import Array, Placement, WorkingCopy, to_pixels
 
 ADDED_SHARE_MIN: Final = 0.08
-"""Content outside the reference is ignored if it covers less than this fraction of the image."""
+"""Content added around a copy of an image is ignored if it covers less than this fraction of the total area."""
 
 PLAIN_SHARE_MIN: Final = 0.5
-"""A surround counts as a plain frame or page if this fraction of its pixels has one of its two commonest tones."""
+"""The area around a copied image is a plain frame or page if this fraction of it has its two commonest tones."""
 
 TONE_LEVELS: Final = 9
 

@@ -19,7 +19,7 @@ Array = NDArray[Any]
 Placement = NDArray[np.float64]
 
 WORKING_SIDE_PIXELS: Final = 1_280
-"""Longer side to which a larger image is reduced before anything else."""
+"""Images whose longer side has more pixels than this are scaled down to it before they are compared."""
 
 GRID_SIDE_MIN: Final = 8
 
@@ -80,7 +80,7 @@ def to_pixels(samples: Array) -> Placement:
 
 
 def extent(placement: Placement, image_size: Array) -> Array:
-    """Return the width and height of the placed reference, measured in the image's pixels."""
+    """Return the width and height, in pixels, that the reference image has once `placement` maps it into the copy."""
     lengths: Array = np.linalg.norm(placement[:2, :2] * image_size[:, None], axis=0)
     return lengths
 

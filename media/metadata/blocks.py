@@ -37,10 +37,10 @@ EXIF_NAME: Final = b"Exif\0\0"
 GIF_XMP: Final = b"\x21\xff\x0bXMP DataXMP"
 
 BLOCKS_MAX: Final = 1_024
-"""Most metadata blocks read from one file."""
+"""Maximum number of metadata blocks read from one file."""
 
 _DIGEST_END: Final = len(JPEG_EXTENDED_XMP) + 32
-"""End of the 32-digit MD5 in a JPEG's extended XMP segment. The packet's length and the segment's offset follow."""
+"""The offset at which the 32-digit MD5 ends in a JPEG's extended XMP segment."""
 _PART_BYTES: Final = 65_400
 
 
@@ -69,7 +69,10 @@ class Block:
     kind: Kind
     content: bytes
     replace: Callable[[bytes], Sequence[Splice]]
-    """A function from new content to the splices that write it into the file. EXIF must keep its length."""
+    """A function that takes new content for this block, and returns the byte edits that write it into the file.
+
+    New EXIF content must have the same length as the old.
+    """
     key: str = ""
     """The keyword of a PNG text chunk, or `Comment` for a JPEG comment."""
     is_complete: bool = True
@@ -150,7 +153,10 @@ def jpeg_packet(packet: bytes) -> bytes:
 
 
 def _chunk_replacer(chunk: Chunk, frame: Callable[[bytes], bytes]) -> Callable[[bytes], Sequence[Splice]]:
-    """Return a `Block.replace` function that swaps the chunk for `frame(content)`, or deletes it for empty content."""
+    """Return a `Block.replace` function that replaces a chunk's content, or deletes the chunk if given none.
+
+    `frame` wraps the new content in the chunk's header and checksum.
+    """
     return lambda content: [Splice(chunk.start, chunk.end, frame(content) if content else b"")]
 
 
@@ -291,7 +297,10 @@ def _in_media(data: bytes) -> Iterator[Block]:
 
 
 def _replace_item(data: bytes, item: Item, head: bytes, content: bytes) -> list[Splice]:
-    """Return the splices that overwrite an AVIF or HEIC item, or move it to a new box at the end if it has grown."""
+    """Return the byte edits that replace the content of an AVIF or HEIC item with `head + content`.
+
+    Content that no longer fits in place is moved to a new box at the end of the file.
+    """
     content, splices = head + content, []
     if len(content) <= sum(extent.length.value for extent in item.extents):
         for extent in item.extents:

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from ..files.chunks import Chunk, media_boxes
 
 ITEMS_MAX: Final = 4_096
-"""Most items, and most extents, read from one file."""
+"""Maximum number of items read from one AVIF or HEIC file. The same limit applies to their byte ranges."""
 
 
 class Number(NamedTuple):
@@ -26,7 +26,7 @@ class Number(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Extent:
-    """One contiguous byte range of an item. It starts `offset` bytes after `base`."""
+    """One contiguous byte range of an AVIF or HEIC item, such as its EXIF. It starts at `base` plus `offset`."""
 
     base: Number
     offset: Number

@@ -44,7 +44,7 @@ SUBDIRECTORIES: Final = frozenset({0x8769, 0x8825, 0xA005})
 """Tags that point to the EXIF, GPS and interoperability directories."""
 
 FIELDS_MAX: Final = 1_024
-"""Most fields read from one TIFF directory."""
+"""Maximum number of fields read from one TIFF directory."""
 DIRECTORIES_MAX: Final = 1_024
 
 _HEADERS: Final = {
@@ -100,7 +100,10 @@ class Tiff:
 
     @property
     def word_bytes(self) -> int:
-        """The size of an offset (4, or 8 in BigTIFF), and also where the header points to the first directory."""
+        """The size of a file offset in bytes: 4 in TIFF, and 8 in BigTIFF.
+
+        The header's pointer to the first directory also starts at this position.
+        """
         return 8 if self.is_big else 4
 
     @property
@@ -125,7 +128,11 @@ class Tiff:
         return struct.pack(self.order + ("Q" if self.is_big else "I"), number)
 
     def entry(self, tag: int, kind: int, size: int, value: bytes) -> bytes:
-        """Encode an entry for a value of `size` bytes. `value` is the value itself if it fits, else its offset."""
+        """Encode a TIFF directory entry of the field type `kind`, for a value of `size` bytes.
+
+        Pass the value itself as `value` if it fits into the entry, and its encoded file offset if it does
+        not.
+        """
         head = struct.pack(self.order + "HH", tag, kind) + self.word(size // TYPE_BYTES[kind])
         return head + value.ljust(self.word_bytes, b"\0")
 

@@ -16,7 +16,7 @@ from itertools import islice
 from typing import Final
 
 PROPERTIES_MAX: Final = 2**14
-"""Most tags and attributes scanned in one XMP packet, not counting those inside a property."""
+"""Maximum number of tags and attributes scanned in one XMP packet, not counting those inside a property."""
 VALUES_MAX: Final = 256
 
 EMPTY_PACKET: Final = (

@@ -16,7 +16,7 @@ BLACK_MAX: Final = 6
 
 BLACK_EDGE_SHARE_MIN: Final = 0.5
 SIDE_PIXELS: Final = 1_024
-"""Larger images are subsampled to at most this many pixels a side."""
+"""Images are subsampled to at most this many pixels a side before a black background is replaced by white."""
 
 
 def black_as_white(samples: Samples) -> Samples | None:
@@ -31,7 +31,10 @@ def black_as_white(samples: Samples) -> Samples | None:
 
 
 def on_background_of(transparent: Pixels, other: Pixels) -> Pixels | None:
-    """Flatten a transparent image onto the median edge colour of `other`. Return None if that changes nothing."""
+    """Flatten a transparent image onto the median edge colour of the opaque image `other`.
+
+    Return None if the first image is opaque, if `other` has transparency, or if that colour is white.
+    """
     import numpy as np
 
     if transparent.alpha is None or other.alpha is not None:

@@ -19,13 +19,13 @@ Box = tuple[int, int, int, int]
 """A rectangle as (top, bottom, left, right), with bottom and right exclusive."""
 
 SIDE_MIN: Final = 16
-"""The shortest side, in pixels, that an inner image may have."""
+"""Minimum side length, in pixels, of an image that is located inside a border or a screenshot."""
 
 SHARE_MIN: Final = 1 / 32
-"""An inner image's sides must be at least this fraction of the whole image's longer side."""
+"""An image inside a border or screenshot needs sides of at least this fraction of the outer image's longer side."""
 
 SAMPLES_A_SIDE: Final = 512
-"""Larger images are first searched in a subsampled copy of about this many pixels a side."""
+"""A large screenshot or bordered image is first searched in a subsampled copy of about this many pixels a side."""
 
 TONES: Final = 16
 """The number of histogram bins per channel for finding the most common colour."""
@@ -86,7 +86,11 @@ def _differs(samples: NDArray[np.uint8], background: NDArray[np.int16]) -> Any:
 
 
 def _largest(differs: Any, side_min: float) -> Box | None:
-    """Return the indivisible region whose shorter side is longest, or None if all are smaller than `side_min`."""
+    """Split a mask of non-background pixels along its empty rows and columns, and return the largest rectangle.
+
+    Rectangles are ranked by their shorter side. Return None if that is below `side_min` pixels for all of
+    them.
+    """
     best: Box | None = None
     waiting: list[tuple[Box, int, int]] = [((0, differs.shape[0], 0, differs.shape[1]), 0, 0)]
     while waiting:

@@ -110,7 +110,10 @@ def is_large(data: bytes) -> bool:
 
 
 def stored_turn(data: bytes) -> Transpose | None:
-    """Return the rotation or flip that the EXIF of a PNG or WebP asks for, or None. Other formats give None."""
+    """Return the rotation or flip that the EXIF of a PNG or WebP asks for.
+
+    Return None if it asks for none, and for every other format.
+    """
     image_format = format_of(data)
     chunks = png_chunks(data) if image_format is PNG else webp_chunks(data) if image_format is WEBP else ()
     exif = next((chunk.content for chunk in chunks if chunk.name in {b"eXIf", b"EXIF"}), None)

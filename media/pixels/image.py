@@ -135,7 +135,7 @@ def decode_for_look(data: bytes) -> Pixels | None:
 
 
 def decode_if_turned(data: bytes) -> Pixels | None:
-    """Decode a PNG or WebP upright if its EXIF orientation differs from the stored pixels. Otherwise return None."""
+    """Decode a PNG or WebP upright if its EXIF asks for a rotation or flip. Return None for any other file."""
     try:
         turn = stored_turn(data)
     except DecodeError:

@@ -20,13 +20,13 @@ MAX_ANIMATION_PIXELS: Final = 250_000_000
 """Limit on the total pixels of all frames or pages in one file."""
 
 MAX_JPEG_SCANS: Final = 64
-"""Most scans in a JPEG. Each costs a pass over the whole image, and encoders write about ten."""
+"""Maximum number of scans in a JPEG. Each costs a pass over the whole image, and encoders write about ten."""
 
 MAX_CHUNKS: Final = 1_024
-"""Most chunks in a WebP apart from its frames, and in a PNG before its pixel data."""
+"""Maximum number of chunks in a WebP, not counting its frames. It also limits a PNG's chunks before the pixels."""
 
 MAX_GIF_BLOCKS: Final = 1_048_576
-"""Most data blocks in a GIF. A block holds up to 255 bytes, so even a file of the maximum size needs fewer."""
+"""Maximum number of data blocks in a GIF. At 255 bytes each, even a file of the maximum size needs fewer."""
 
 PNG_HEADER_BYTES: Final = 33
 """The size of a PNG's signature and IHDR chunk."""

@@ -55,10 +55,13 @@ LUMA_WEIGHTS = (299, 587, 114)
 
 LUMA_SCALE = sum(LUMA_WEIGHTS)
 CELL_SCALE = 256
-"""A cell stores its mean luma (0 to 255) times this factor, rounded down."""
+"""Each cell of the downscaled image stores its mean luma (0 to 255) times this factor, rounded down."""
 
 COSINE_SCALE = 4_096
-"""Cosines are multiplied by this and rounded. Values then need 33 bits after one matrix product, and 50 after two."""
+"""The DCT's cosines are multiplied by this and rounded, so that all arithmetic is on integers.
+
+The results need at most 50 bits, which float64 holds exactly.
+"""
 
 
 def perceptual_hash(pixels: Pixels) -> bytes:

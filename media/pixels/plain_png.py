@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 SIDE_PIXELS_MAX: Final = 64
-"""The longest side for batch decoding. Larger images decode just as fast one by one."""
+"""Maximum side length, in pixels, of PNGs that are decoded in bulk. Larger ones are just as fast one by one."""
 
 _START: Final = b"\x89PNG\r\n\x1a\n\x00\x00\x00\x0dIHDR"
 _RGB_8_BIT: Final = b"\x08\x02\x00\x00\x00"

@@ -45,17 +45,20 @@ untransformed hash alone (tests/bench/bench_readings.py).
 """
 
 CUT_SHARES: Final = (0.015, 0.04)
-"""The fractions of a side assumed to be cropped off each edge. Any crop of up to 5% is within 1.25% of one of them."""
+"""The crops that a search tries to undo, as the fraction of the width or height that was cut off one edge.
+
+Any crop of up to 5% is within 1.25% of one that is tried.
+"""
 
 ROUNDING: Final = 2.0**20
-"""DCT coefficients below this are rounding noise. One cell that is one level brighter contributes 16 times as much."""
+"""A DCT coefficient must exceed the median by this much to set its hash bit; less is rounding noise."""
 
 SIDE_PIXELS: Final = 512
 """Larger images are first averaged down to about this many pixels a side."""
 
 
 class Change(StrEnum):
-    """The edit that a query transform undoes, and thus what was done to the registered image if it matches."""
+    """An edit, such as mirroring, that is undone on a query image before its perceptual hash is searched for."""
 
     NONE = ""
     MIRRORED = "mirrored"
@@ -100,7 +103,10 @@ def read_again(pixels: Pixels, *, shown: bytes | None = None) -> tuple[Reading, 
 
 
 def look_as_shown(data: bytes) -> bytes | None:
-    """Return the perceptual hash of a PNG or WebP with its EXIF orientation applied, or None if it has none."""
+    """Return the perceptual hash of a PNG or WebP after applying its EXIF orientation.
+
+    Return None if the file needs no rotation or flip, or has another format.
+    """
     pixels = decode_if_turned(data)
     return None if pixels is None else perceptual_hash(pixels)
 
@@ -148,7 +154,10 @@ def _luma(samples: NDArray[np.uint8]) -> NDArray[np.float32]:
 
 
 def _spectra(luma: NDArray[np.float32], shares: tuple[float, ...]) -> NDArray[np.float32]:
-    """Return a plane's low DCT frequencies for each combination of padding its four edges by one of `shares`."""
+    """Return an image's low DCT frequencies under each way of undoing a crop.
+
+    Each of the four edges is padded, independently, by each fraction of the side length in `shares`.
+    """
     rows, columns = _padded_dct(luma.shape[0], shares), _padded_dct(luma.shape[1], shares)
     count = len(shares) ** 2
     found: NDArray[np.float32] = (rows @ luma @ columns.T).reshape(count, BLOCK, count, BLOCK)

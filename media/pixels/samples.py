@@ -24,7 +24,10 @@ Box: TypeAlias = tuple[int, int, int, int]
 """A rectangle as (left, top, right, bottom)."""
 
 STRIP_PIXELS: Final = 2**15
-"""Pixels per strip: few enough to fit the CPU cache, and for the allocator to reuse a strip's memory."""
+"""Number of pixels processed at a time in a large frame.
+
+Such a strip of rows fits the CPU cache, and the allocator can reuse its memory.
+"""
 
 RGBA: Final = 4
 """The number of channels in an array with alpha."""

@@ -28,7 +28,7 @@ QUALITIES: Final = range(20, 101, 5)
 QUALITY_RAISED: Final = "It was encoded at a higher quality than the original, which the watermark needs."
 
 INK_GAIN_MAX: Final = 4
-"""A CMYK ink has little effect under much of another, so its change is amplified, by at most this factor."""
+"""Maximum factor by which a change to one CMYK ink is amplified where heavy other inks would hide it."""
 
 _INVERSES: Final = {Transpose.ROTATE_90: Transpose.ROTATE_270, Transpose.ROTATE_270: Transpose.ROTATE_90}
 
@@ -119,9 +119,10 @@ def encoded(image: Image.Image, decoder: str, **options: Any) -> bytes:
 def first_sturdy(
     settings: Sequence[Setting], encode: Callable[[Setting], bytes], edit: Edit, turn: Transpose | None
 ) -> Setting:
-    """Return the first encoder setting under which the edit is sturdy, or else the one that preserves it best.
+    """Return the first encoder setting under which a pixel edit, such as a watermark, is `Survival.STURDY`.
 
-    `encode` returns a file of the first frame in its stored orientation, without metadata.
+    If there is none, return the setting that preserves the edit best. `encode` returns a file of the first
+    frame in its stored orientation, without metadata. `turn` makes that frame upright.
     """
     results = []
     for setting in settings:
@@ -134,9 +135,10 @@ def first_sturdy(
 def choose_quality(
     encode: Callable[[int], bytes], size: int, edit: Edit, turn: Transpose | None
 ) -> tuple[int, tuple[str, ...]]:
-    """Return the quality that gives about `size` bytes, raised if the edit needs it, and a note if it was raised.
+    """Choose the WebP or AVIF quality at which `encode` gives about `size` bytes, and return (quality, notes).
 
-    WebP and AVIF files do not state their quality, so it is estimated from their size.
+    These formats do not state their quality, so it is estimated from the original's size. It is raised if the
+    pixel edit would not survive it, and `notes` then tells the user so.
     """
     encode = cache(encode)
     at = min(bisect_left(QUALITIES, size, key=lambda quality: len(encode(quality))), len(QUALITIES) - 1)

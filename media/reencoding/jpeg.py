@@ -69,7 +69,7 @@ def reencode_jpeg(data: bytes, edit: Edit) -> Written:
 
 
 def _options(picture: Any) -> tuple[dict[str, Any], list[str]]:
-    """Return the Pillow options that reproduce a JPEG's subsampling and scan mode, with notes on what they cannot."""
+    """Return (Pillow options that reproduce a JPEG's subsampling and scan mode, notes on any setting that is lost)."""
     is_rgb = (
         picture.mode == "RGB"
         and "jfif" not in picture.info
@@ -95,7 +95,10 @@ def _image(samples: Samples, inks: Samples | None, *, is_grey: bool) -> Image.Im
 
 
 def _finer(table: Sequence[int], largest: int, frequency: int) -> list[int]:
-    """Reduce the low-frequency steps of a quantisation table by integer factors, so the old values stay exact."""
+    """Return a JPEG quantisation table with its low-frequency steps divided down to at most `largest`.
+
+    A step counts as low-frequency if its row and column indices add up to at most `frequency`.
+    """
     return [
         max(step // -(-step // largest), 1) if step and sum(divmod(index, 8)) <= frequency else step
         for index, step in enumerate(table)

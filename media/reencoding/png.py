@@ -38,7 +38,10 @@ SAMPLED_FROM_ROWS: Final = 256
 SAMPLE_BANDS: Final = 4
 SAMPLE_BAND_ROWS: Final = 12
 RUNS_LARGER_MAX: Final = 1.05
-"""Run-length encoding is chosen if it makes a sample of rows at most this many times larger than the default."""
+"""Fast run-length compression is used for a PNG if its output is at most this many times the default's size.
+
+The sizes are compared on a sample of rows.
+"""
 _DISPOSAL_AT: Final = 24
 
 
@@ -103,7 +106,10 @@ def _can_be_copied(name: bytes, layout: _Layout) -> bool:
 
 
 def _uncovers_canvas(controls: Sequence[Chunk], header: bytes) -> bool:
-    """Return whether an APNG may expose its transparent canvas, which needs alpha whatever its colour type is."""
+    """Return whether an animated PNG's transparent background may show, so that the new file needs an alpha channel.
+
+    `controls` are its fcTL chunks, and `header` is the content of its IHDR chunk.
+    """
     if not controls:
         return False
     first = controls[0].content

@@ -107,7 +107,10 @@ def _channels(data: bytes, page: int, samples: Samples, photometric: int) -> tup
 
 
 def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str], *, depth: int) -> Fields:
-    """Return a directory's fields, after copying its EXIF, GPS and interoperability subdirectories into `file`."""
+    """Return the fields of a TIFF directory, ready to be written to the new `file`.
+
+    Its EXIF, GPS and interoperability subdirectories are appended to `file`, and warnings to `notes`.
+    """
     fields: Fields = {}
     budget = len(tiff.data)  # limit the total, since all fields may point to the same bytes
     for tag, field in directory.fields.items():
@@ -124,7 +127,7 @@ def _copied(tiff: Tiff, directory: Directory, file: bytearray, notes: list[str],
 def _add_strips(
     tiff: Tiff, file: bytearray, channels: Samples, photometric: int, *, is_packed: bool
 ) -> Fields:
-    """Add the pixels to the new file, and return the fields that describe them."""
+    """Append a page's pixels to the new TIFF `file` in strips, and return the directory fields that describe them."""
     height, width, count = channels.shape
     offsets, sizes = [], []
     for top in range(0, height, ROWS):

@@ -21,7 +21,7 @@ class AuditedImage:
     """The file's path, or a display name if the image was passed as bytes."""
     file_hash: bytes
     pixel_hash: bytes | None
-    """None for an image that cannot be registered."""
+    """The hash of the decoded pixels; None for an image that cannot be registered."""
     look: bytes
     note: str | None
     """Why the image has no pixel hash; None if it has one."""
@@ -29,7 +29,7 @@ class AuditedImage:
     """Whether other decoders or earlier releases may produce different pixels, so the file hash is searched too."""
     pixels: Pixels | None = field(default=None, repr=False, compare=False)
     data: bytes = field(default=b"", repr=False, compare=False)
-    """The file's bytes. `without_pixels` drops them, and `pixels`, after the audit."""
+    """The image file's bytes. They are empty in the copy that `without_pixels` returns."""
     shown: bytes | None = None
     """The perceptual hash of the image as displayed, if viewers may rotate its stored pixels."""
 
@@ -83,7 +83,11 @@ class AuditedImage:
         return _manifests(self.data)
 
     def has_manifest_of(self, reference: bytes | None, registered_hash: bytes) -> bool:
-        """Return whether this file contains the newest C2PA manifest of the registered file `reference`."""
+        """Return whether this file contains the newest C2PA manifest of a registered file.
+
+        `reference` is that file's content. The result is False if it is None or its SHA-256 is not
+        `registered_hash`.
+        """
         from ..pixels.image import file_hash
 
         if reference is None or file_hash(reference) != registered_hash:
@@ -112,7 +116,10 @@ def examine_image(data: bytes, name: str) -> AuditedImage:
 
 
 def hash_image(data: bytes, name: str, pixels: Pixels, *, look: bytes, note: str | None) -> AuditedImage:
-    """Build an `AuditedImage` from a file and its decoded pixels. With a `note`, it gets no pixel hash."""
+    """Build an `AuditedImage` from a file, its decoded pixels and its perceptual hash `look`.
+
+    `note` says why the image cannot be registered. If it is given, no pixel hash is computed.
+    """
     from ..pixels.image import file_hash, is_known_by_file, pixel_hash
     from ..pixels.query_transforms import look_as_shown
 

@@ -130,7 +130,7 @@ def _signer(step: Step) -> str:
 
 
 def _caveat(manifest: ManifestFacts) -> str:
-    """Return a phrase that says why a manifest is less reliable, or "". An untrusted signer is reported elsewhere."""
+    """Return a phrase that says why a C2PA manifest is less reliable, such as a broken signature; "" if none applies."""
     active = manifest.steps[0]
     step = manifest.origin_step or active
     if not manifest.is_checked:

@@ -50,13 +50,13 @@ class Candidate:
     pixel_hash: bytes
     file_hash: bytes
     comparison: Comparison | None = None
-    """None if the registry has no reference image to compare with."""
+    """The result of comparing the two images' pixels; None if the registered image's pixels are unavailable."""
     distance: int | None = None
     """The Hamming distance between the perceptual hashes; None if the candidate was found only by the watermark."""
     threshold: int | None = None
     """The largest `distance` that counts as a match."""
     change: str = ""
-    """The query transform under which the hashes matched, such as `mirrored`."""
+    """The edit that had to be undone for the perceptual hashes to match, such as `mirrored`."""
     height: int = 0
     """The height of the registration's block, if a node found the candidate on its own chain; otherwise 0."""
     recomputed: bool = False
@@ -97,7 +97,10 @@ class Lookup:
     """The result of searching a registry for an image."""
 
     judgement: Judgement
-    """The audit result for the registrations of the image itself or, if there is a `match`, of that image."""
+    """The audit result for the checked image's registrations.
+
+    If the image only copies or resembles a registered one (`match`), this is the result for that one.
+    """
     match: Candidate | None = None
     """The registered image that this one copies or resembles. None if it is registered itself or matches nothing."""
     watermark: Watermark | None = None
@@ -204,7 +207,11 @@ async def look_up(registry: Registry, *, always_read_watermark: bool = False) ->
 async def _closest_named(
     registry: Registry, named: Sequence[Candidate], similar: Candidate | None
 ) -> Candidate | None:
-    """Return the best match among the images registered under a watermark code. Anyone can reuse a code."""
+    """Return the candidate in `named`, the images registered under one watermark code, that matches the pixels best.
+
+    There can be several, because anyone can reuse a code. `similar` is the result of the perceptual hash
+    search, whose comparison is reused. Return None if `named` is empty.
+    """
     oldest: dict[bytes, Candidate] = {}
     for item in named:
         oldest.setdefault(item.pixel_hash, item)
@@ -220,7 +227,10 @@ async def _closest_named(
 
 
 async def _ranked(registry: Registry, named: Candidate | None, similar: Candidate | None) -> list[Candidate]:
-    """Return the candidates that the comparison has not ruled out, the strongest first."""
+    """Rank the candidates found by watermark (`named`) and by perceptual hash (`similar`), the best match first.
+
+    A candidate whose pixels show a different image is left out.
+    """
     if named is not None and similar is not None and named.pixel_hash == similar.pixel_hash:
         similar = None
     found = []
@@ -240,7 +250,7 @@ def _rank(candidate: Candidate) -> tuple[bool, ...]:
 
 
 def _is_proven(candidate: Candidate, original: Judgement) -> bool:
-    """Return whether the evidence proves that the exact file that was compared is registered."""
+    """Return whether `original`, the audit of a candidate's registrations, proves that its exact file is registered."""
     files = {claim.story.record.file_hash for claim in original.claims if claim.story is not None}
     return original.result is not Result.FAILED and candidate.file_hash in files
 

@@ -149,7 +149,11 @@ def registry_skipped(why: str) -> tuple[SignalResult, SignalResult]:
 
 
 def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
-    """Return the signal for a watermark that refers to a different image than the one that was matched."""
+    """Return the watermark check's result when the watermark refers to another image, `named`.
+
+    `is_alone` means that no registered image matched at all, so the result also supplies the verdict's
+    headline.
+    """
     carries = "carries the watermark of another image"
     if named.outcome is Outcome.DIFFERENT:
         carries += ", which it does not match"
@@ -163,7 +167,10 @@ def _of_another_image(named: Candidate, *, is_alone: bool) -> SignalResult:
 
 
 def _about_match(found: SignalResult, lookup: Lookup, match: Candidate, provenance: Story) -> SignalResult:
-    """Add the headline, note and confirmation state of a match to the signal that found it."""
+    """Return `found`, the result of the check that matched a registered image, with the wording for users added.
+
+    That is a headline and a note, and whether a pixel comparison confirmed the match.
+    """
     if (
         not (match.is_confirmed or lookup.visual.is_complete)
         and lookup.judgement.result is Result.CANNOT_TELL
@@ -224,7 +231,7 @@ def _was_registered(lookup: Lookup, provenance: Story) -> str:
 
 
 def _objections_to_other(lookup: Lookup, provenance: Story) -> str:
-    """Return a clause with the objections to a registration that the checked image only resembles."""
+    """Return a clause for the verdict that lists the audit problems of a merely similar image's registration."""
     if _is_valid(lookup):
         return _caveats(lookup)
     return f"; that one was registered as {provenance.claimed_as}, but {_objections(lookup)}{_anchor(lookup)}"
@@ -236,7 +243,7 @@ def _caveats(lookup: Lookup) -> str:
 
 
 def _objections(lookup: Lookup) -> str:
-    """Return the objections to the registration as text, omitting those that concern only the search."""
+    """Return the problems that the audit found in a registration as text, omitting problems of the search itself."""
     return objections([reason for reason in lookup.judgement.reasons if reason.cause not in _OF_THE_SEARCH])
 
 

@@ -84,20 +84,26 @@ _EXIT_CODES: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SignalResult:
-    """The result of one detection signal, `layer`. Its texts may quote the file or the chain, so escape them."""
+    """The result of one detection check, such as the watermark check; `layer` says which.
+
+    Its texts may quote the file or the chain, so escape them before display.
+    """
 
     layer: Signal
     finding: Finding
     text: str
-    """A phrase for the table of signals."""
+    """A short phrase that describes this result in the table of checks shown to the user."""
     sure: Confidence | None = None
     """The confidence of the finding; None if the signal found nothing."""
     headline: str = ""
     """The verdict's headline, if this signal decides the verdict."""
     note: str = ""
-    """The sentence that is added to the verdict's notes if another signal overrules this one."""
+    """A sentence for the verdict's notes, used if the result of another check decides the verdict."""
     warning: str = ""
-    """A clause that is put before the headline if another signal decides the verdict and finds no mark."""
+    """A clause to put before the verdict's headline.
+
+    It is used only if another check decides the verdict, and that verdict is not "AI-generated".
+    """
     confirmed: bool | None = None
     """Whether a comparison confirms that the image is a copy; None if the signal involves no second image."""
     is_camera: bool = False
@@ -162,12 +168,15 @@ class Detection:
 
     finding: Finding
     sure: Confidence | None
-    """The highest confidence among the signals with this finding."""
+    """The verdict's confidence: the highest among the checks that reached the same finding."""
     headline: str
     """One sentence: what the image is, who says so, when, and with which model."""
     layers: tuple[SignalResult, ...]
     confirmed: bool | None = None
-    """Whether a comparison shows that the image is a copy; None unless the verdict depends on that."""
+    """Whether a pixel comparison confirmed that the image is a copy of a registered one.
+
+    None if the verdict does not rest on such a match.
+    """
     notes: tuple[str, ...] = ()
     """Further findings, one sentence each."""
     not_checked: tuple[str, ...] = ()

@@ -38,7 +38,10 @@ RULES: Final[tuple[tuple[Finding, Callable[[SignalResult], bool]], ...]] = (
     (Finding.CANNOT_TELL, lambda _: True),
     (Finding.NOT_FOUND, lambda _: True),
 )
-"""Pairs of a finding and a condition, by priority. The first pair that any signal satisfies decides the verdict."""
+"""The (finding, condition) pairs that rank the results of the detection checks, highest priority first.
+
+The first pair that any check's result satisfies decides the verdict.
+"""
 
 HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
     {
@@ -54,7 +57,7 @@ HEADLINES: Final[Mapping[Finding, str]] = MappingProxyType(
 """The default headline for each finding, used when the deciding signal has none."""
 
 _NO_MARK: Final = frozenset({Finding.OTHERWISE, Finding.CANNOT_TELL})
-"""Findings whose headline is prefixed with any signal's `SignalResult.warning`."""
+"""The findings that do not call an image AI-generated. Any `SignalResult.warning` is put before their headline."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,15 +22,18 @@ from ..watermark_code import CODE_BYTES
 CHECK_BYTES: Final = 3
 FREE_BITS: Final = 24
 BITS: Final = 8 * (CODE_BYTES + CHECK_BYTES) + FREE_BITS
-"""The number of bits before error-correction coding: the code, its check value and the free bits."""
+"""The number of watermark bits before error-correction coding.
+
+They are the 8-byte code, its check value, and free bits that the embedder chooses to suit the image.
+"""
 
 GENERATORS: Final = (0o2353, 0o2671, 0o3175) * 2
 MEMORY: Final = 10
 CODED: Final = BITS * len(GENERATORS)
-"""The number of signs (coded bits) in a code word."""
+"""The number of bits in a watermark after error-correction coding. Each is embedded as a sign, +1 or -1."""
 
 OPEN: Final = -1
-"""The placeholder for a free bit whose value has not been chosen yet."""
+"""The placeholder for a watermark bit that the embedder is free to choose, and has not chosen yet."""
 
 _CHECK_TAG: Final = "facechain/watermark/v1"
 _STATES: Final = 1 << MEMORY
@@ -42,7 +45,10 @@ Signs = NDArray[np.float32]
 
 
 def word_of(code: bytes) -> Word:
-    """Return the bits of an 8-byte code and its check value, with the free bits set to `OPEN`."""
+    """Return the bits to embed for an 8-byte watermark code, including its check value.
+
+    The bits that the embedder is free to choose are set to `OPEN`.
+    """
     word = np.full(BITS, OPEN, np.int8)
     word[_GIVEN] = np.unpackbits(np.frombuffer(code + _check_value(code), np.uint8))
     return word
@@ -60,17 +66,17 @@ def _check_value(code: bytes) -> bytes:
 
 
 def encode(word: Word) -> Signs:
-    """Convolutionally encode a word, whose free bits must be set, into signs of +1 and -1."""
+    """Convolutionally encode a watermark's bits into signs of +1 and -1. No bit may still be `OPEN`."""
     taps = np.array([[generator >> age & 1 for age in range(MEMORY + 1)] for generator in GENERATORS])
     history = np.stack([np.roll(word, age) for age in range(MEMORY + 1)])
     return (taps @ history % 2 * 2 - 1).T.ravel().astype(np.float32)
 
 
 def nearest_words(soft: NDArray[np.float32], wanted: Word | None = None) -> Word:
-    """Decode each row of `CODED` soft values into the word with the nearest code word.
+    """Decode each row of `CODED` soft values (noisy signs) into the most likely watermark bits.
 
-    Bits that are set in `wanted` are forced to those values. This is the Viterbi algorithm, run twice around
-    the tail-biting word, so that the start state is known by the second lap.
+    Bits of `wanted` that are not `OPEN` are forced to those values. This is the Viterbi algorithm, run twice
+    around the tail-biting word, so that the start state is known by the second lap.
     """
     rows = len(soft)
     gains = soft.reshape(rows, BITS, len(GENERATORS)).transpose(1, 0, 2) @ _outputs().T

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from ..pixels.image import Pixels
 
 SIDE: Final = 320
-"""The working copy has the area of a square with this many pixels a side."""
+"""For watermarking, an image is resized to the area of a square with this side length in pixels."""
 
 FINE: Final = 4
 """The low-pass filter averages over this many pixels. Detail is the image minus its low-pass version."""
@@ -71,7 +71,11 @@ def _low_pass(light: Light) -> Light:
 
 
 def fold(detail: Light, tile: int) -> Carriers:
-    """Sum the image's tiles and return the complex amplitude of each watermark wave. Assumes no crop or rotation."""
+    """Return the complex amplitude of each watermark wave in a high-pass filtered image.
+
+    The pattern repeats every `tile` pixels, so the tiles are summed first. The image must not be cropped or
+    rotated.
+    """
     height, width = detail.shape
     rows, columns = -(-height // tile), -(-width // tile)
     whole = np.zeros((rows * tile, columns * tile), np.float32)

@@ -36,18 +36,24 @@ from .waves import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _JpegTrial:
-    """A test JPEG copy, and how clearly the watermark must survive it. The limits leave a reserve for other copies."""
+    """A robustness test: a JPEG copy of the marked image, and limits on how much of the watermark it may lose.
+
+    The limits are stricter than reading needs, so that other kinds of copy stay readable too.
+    """
 
     quality: int
     reduction: int = 1
     margin: float = 0.0
     """The fraction of the image that is cropped off each side."""
     errors: float = 0.22
-    """The largest acceptable fraction of wrong signs."""
+    """The maximum fraction of the watermark's coded bits that may be wrong in the test JPEG copy."""
     agreement: float = 6.0
-    """The lowest acceptable pilot correlation. A cropped copy needs more, because its position must be searched for."""
+    """The minimum correlation, in standard deviations, of the watermark's synchronisation (pilot) waves.
+
+    A cropped copy needs more, because the pattern's position must be searched for.
+    """
     amplitude: float = 0.0
-    """The lowest acceptable mean amplitude of the carriers. In a screenshot they compete with the page's text."""
+    """The minimum mean amplitude of the watermark's waves. In a screenshot they compete with the page's text."""
 
 
 LEAST_SIDE: Final = 256
@@ -67,12 +73,13 @@ SMALL_STRENGTH: Final = (42.0, 0.022)
 TRIAL_QUALITY: Final = 30
 """The quality of the test JPEG copy that shows whether a watermark is strong enough."""
 TRIAL_ERRORS: Final = 0.25
-"""The largest acceptable fraction of wrong signs in the test JPEG copy. The code corrects about 0.3."""
+"""The maximum fraction of watermark bits that may be wrong in a test JPEG copy. About 0.3 can be corrected."""
 
 FLAT_SHARES: Final = (1.0, 0.85, 0.7, 0.55)
-"""The reduced strengths to try in flat regions. The weakest that passes all `FLAT_TRIALS` is used.
+"""The factors by which the watermark may be weakened in flat regions, such as skies.
 
-The first only removes the extra strength next to lines and edges.
+The smallest that passes all `FLAT_TRIALS` is used. A factor of 1.0 only removes the extra strength next to
+lines and edges.
 """
 FLAT_TRIALS: Final = (
     _JpegTrial(quality=75, margin=0.2, agreement=7.0, amplitude=0.0026),
@@ -80,7 +87,10 @@ FLAT_TRIALS: Final = (
     _JpegTrial(quality=75, reduction=2),
 )
 FLAT_TRIAL_PIXELS: Final = 2**20
-"""Larger images are scaled down to this many pixels for the trials, at which size JPEG harms the watermark more."""
+"""Images are scaled down to at most this many pixels before JPEG copies test the watermark.
+
+At this size, JPEG harms the watermark more than in a larger image.
+"""
 
 STRONGEST: Final = 30.0
 """Local contrast above this value does not hide a watermark any better."""
@@ -88,9 +98,12 @@ SIMILARITY_FLOOR: Final = 58.5
 """The constant C2 of the structural similarity (SSIM): (0.03 * 255)^2."""
 
 MARGIN: Final = 0.1
-"""The fraction cropped off each side in a second view of the image, for which the watermark is also optimised."""
+"""The watermark is also optimised for a copy of the image with this fraction cropped off each side."""
 LONGEST_PUSH: Final = 3.0
-"""A carrier is moved by at most this many times the target amplitude. Error correction covers those further off."""
+"""Embedding changes one wave's amplitude by at most this many times the target amplitude.
+
+A wave that would need more is left to error correction.
+"""
 
 Numbers = NDArray[np.float32]
 
@@ -144,7 +157,11 @@ def check_size(width: int, height: int) -> None:
 
 
 def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, mark: Light) -> Light:
-    """Return the pattern that is weakest in flat regions and still passes the JPEG trials, or `mark` if none does."""
+    """Return a watermark pattern that is as faint in flat regions as the JPEG tests in `FLAT_TRIALS` allow.
+
+    If no fainter pattern passes, return the full-strength pattern `mark`. `ratio` is the minimum PSNR in dB,
+    and `loss` the maximum loss of SSIM.
+    """
     scale = math.sqrt(FLAT_TRIAL_PIXELS / (grey.width * grey.height))
     if scale < 1:
         size = (round(grey.width * scale), round(grey.height * scale))
@@ -161,9 +178,10 @@ def _weakened(grey: Image.Image, host: _HostImage, ratio: float, loss: float, ma
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _HostImage:
-    """An image analysed for embedding: its working copy, local contrast, existing carriers and target code word.
+    """An image that was analysed so that a watermark can be embedded in it.
 
-    Carriers are stored as rows of floats, with real and imaginary parts interleaved.
+    It holds a resized grey copy, the local contrast, and the present and wanted amplitudes of the watermark's
+    waves. Amplitudes are stored as rows of floats, with real and imaginary parts interleaved.
     """
 
     size: tuple[int, int]
@@ -171,9 +189,12 @@ class _HostImage:
     strength: Light
     tile: int
     views: Numbers
-    """The carriers that the unmarked image already has: one row for the whole image, one with its margin cropped."""
+    """The amplitudes that the watermark's waves already have in the unmarked image.
+
+    One row is for the whole image, and one for the image with `MARGIN` cropped off.
+    """
     signs: Numbers
-    """The target signs of the carriers: those of the valid code word that is nearest to the unmarked image."""
+    """The wanted sign of each wave amplitude, from the valid encoding that best fits the unmarked image."""
 
     @classmethod
     def of(cls, grey: Image.Image, code: bytes) -> _HostImage:
@@ -203,10 +224,11 @@ class _HostImage:
         )
 
     def mark(self, ratio: float, loss: float, flatness: Light | float = 0.0, share: float = 1.0) -> Light:
-        """Return the pattern to add to the working copy, as strong as the PSNR `ratio` and the SSIM `loss` allow.
+        """Return the strongest watermark pattern with a PSNR of `ratio` dB or more and an SSIM loss of `loss` or less.
 
-        The pattern is strongest where texture hides it. Where `flatness` is 1, it has only `share` of its
-        minimum strength, and the budget saved there is not spent elsewhere.
+        The pattern is strongest where texture hides it. `flatness` is 1 in flat regions, where the pattern
+        gets only the fraction `share` of its minimum strength. The distortion saved there is not spent
+        elsewhere.
         """
         envelope = np.sqrt(np.minimum(self.strength, STRONGEST))
         psnr_cost = float(np.mean(envelope**2)) / (255**2 / 10 ** (ratio / 10))
@@ -222,7 +244,7 @@ class _HostImage:
         return (envelope * tiled[:height, :width]).astype(np.float32, copy=False)
 
     def errors(self, mark: Light) -> float:
-        """Return the fraction of signs that would be wrong in a JPEG copy of the marked image."""
+        """Return the fraction of watermark bits that would be wrong in a JPEG copy after adding the pattern `mark`."""
         image = Image.fromarray((self.light + mark).clip(0, 255).astype(np.uint8))
         if self.size[0] < image.width:
             image = image.resize(self.size, Image.Resampling.BICUBIC)
@@ -230,7 +252,10 @@ class _HostImage:
         return self._wrong_signs(carriers)
 
     def may_outlast(self, mark: Light, trial: _JpegTrial) -> bool:
-        """Cheaply test a pattern against a trial's limits without JPEG compression. Most images already fail here."""
+        """Return whether the watermark pattern `mark` meets the limits of a JPEG test even before compression.
+
+        This is a cheap filter before `outlasts`; most images already fail here.
+        """
         carriers = _carriers(level(self.light + mark)[0], self.tile, trial.margin)
         return self._passes(carriers, trial)
 
@@ -258,7 +283,7 @@ class _HostImage:
 
 
 def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
-    """Return the carriers' amplitudes per pixel, ignoring the fraction `margin` on each side of the image."""
+    """Return the amplitudes of the watermark's waves per pixel, ignoring the fraction `margin` on each image edge."""
     height, width = detail.shape
     down, across = round(height * margin), round(width * margin)
     inner = np.zeros_like(detail)
@@ -269,9 +294,10 @@ def _carriers(detail: Light, tile: int, margin: float) -> Carriers:
 
 
 def _pushes(amplitudes: Numbers, *, power: float) -> Numbers:
-    """Return how far to move each carrier so that all reach the highest common amplitude that `power` allows.
+    """Return how much to add to each watermark wave, so that all reach the highest possible common amplitude.
 
-    `standing` has each carrier's current amplitude in each view, positive in the wanted direction.
+    `amplitudes` has the current amplitudes, positive in the wanted direction, with one row for the whole
+    image and one for a crop. `power` limits the sum of the squared additions.
     """
     low, high = 0.0, math.sqrt(power) + float(np.abs(amplitudes).max())
     for _ in range(20):

@@ -17,7 +17,7 @@ REACH: Final = 3
 
 
 def flatness_of(light: Light) -> Light:
-    """Return a map of the working copy that is 1 in flat regions and falls to 0 in textured ones."""
+    """Return an array that is 1 in the flat regions of a grey image, and falls to 0 in its textured regions."""
     roughness = _mean_around(np.abs(light - _mean_around(light)))
     least = _around(roughness, REACH, np.minimum)
     flatness = ((TEXTURED_FROM - least) / (TEXTURED_FROM - FLAT_UP_TO)).clip(0, 1)

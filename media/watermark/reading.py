@@ -31,10 +31,10 @@ READABLE_SIDE: Final = 96
 """No watermark is looked for in an image whose shorter side has fewer pixels than this."""
 
 LEAST_AGREEMENT: Final = 5.2
-"""Decoding is attempted only if the pilot waves correlate by at least this many standard deviations."""
+"""A watermark is decoded only if its synchronisation (pilot) waves correlate by this many standard deviations."""
 
 TRIES: Final = 3
-"""How many of the best poses (scale, rotation, stretch, flip) are decoded for each working copy."""
+"""How many of the likeliest geometries (scale, rotation, stretch, flip) are decoded at each search resolution."""
 
 COPY_SIDES: Final = (SIDE, 2 * SIDE)
 
@@ -52,7 +52,7 @@ class Found:
     code: bytes
     """The watermark's 8-byte code."""
     errors: float
-    """The fraction of signs that error correction had to fix, from 0 to about 0.35."""
+    """The fraction of the watermark's coded bits that error correction had to fix, from 0 to about 0.35."""
 
 
 def read(pixels: Pixels) -> Found | None:
@@ -90,7 +90,10 @@ def read_upright(detail: Light) -> Found | None:
 
 
 def _placed_carriers(grey: Image, detail: Light) -> Iterator[Carriers]:
-    """For each size of working copy, yield the data carriers of the poses at which the pilots correlate best."""
+    """Search an image for a cropped, scaled or rotated watermark, and yield the amplitudes of its data waves.
+
+    Each search resolution that finds any yields one array, with a row for each likely geometry.
+    """
     for side in COPY_SIDES:
         spectrum = spectrum_of(detail if side == SIDE else level(working_copy(grey, side))[0])
         poses, agreement = likely_poses(spectrum)
@@ -100,14 +103,17 @@ def _placed_carriers(grey: Image, detail: Light) -> Iterator[Carriers]:
 
 
 def pilots_agree(carriers: Carriers) -> float:
-    """Return the correlation of the pilot carriers with their known phases, in standard deviations."""
+    """Return how well a watermark's synchronisation (pilot) waves match their known phases, in standard deviations."""
     pilots = carriers[DATA:] / usual_sizes(carriers)[DATA:]
     deviation = math.sqrt(float((np.abs(pilots) ** 2).sum()) / 2 + TINY)
     return float((pilots * PILOTS.conj()).real.sum()) / deviation
 
 
 def decode(rows: Carriers) -> Found | None:
-    """Decode rows of aligned data carriers, and return the first watermark whose check value matches."""
+    """Decode a watermark from rows of wave amplitudes, one row per attempt.
+
+    Return the first result whose check value matches, or None.
+    """
     every = np.stack([signs_of(carriers / usual_sizes(carriers)) for carriers in rows])
     for signs, word in zip(every, nearest_words(every), strict=True):
         code = code_of(word)
@@ -117,7 +123,10 @@ def decode(rows: Carriers) -> Found | None:
 
 
 def usual_sizes(carriers: Carriers) -> Light:
-    """Return the mean amplitude of the carriers near each frequency, for whitening: images are stronger at low ones."""
+    """Return the moving average of the watermark waves' magnitudes over neighbouring frequencies.
+
+    Dividing by it whitens them, since images are stronger at low frequencies.
+    """
     around = np.ones(NEIGHBOURS, np.float32)
     counts = np.convolve(np.ones(len(carriers), np.float32), around, "same")
     sizes = np.convolve(np.abs(carriers), around, "same") / counts + TINY

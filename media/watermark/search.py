@@ -32,7 +32,10 @@ TURN_DEGREES: Final = (-5.6, 5.61, 0.7)
 STRETCHES: Final = (-0.12, 0.121, 0.015)
 
 MOVES: Final = 24
-"""The shifts tested across a tile, in each direction: slightly more than two per period of the fastest pilot."""
+"""The number of offsets of the repeating watermark pattern that are tested, in each direction.
+
+That is slightly more than two per period of the fastest synchronisation (pilot) wave.
+"""
 FINE_MOVES: Final = 256
 
 NEIGHBOURS: Final = 25
@@ -53,7 +56,7 @@ PILOT_WAVES: Final = WAVES[DATA:]
 
 @cache
 def _all_poses() -> Poses:
-    """Return the grid of poses to search. Each is either rotated or stretched, but not both."""
+    """Return all combinations of scale, angle, stretch and flip to search. None is both rotated and stretched."""
     scales = np.exp(np.arange(math.log(SCALES[0]), math.log(SCALES[1]), SCALES[2]))
     turned = product(scales, np.deg2rad(np.arange(*TURN_DEGREES)), [0.0], [1.0, -1.0])
     stretched = product(scales, [0.0], np.arange(*STRETCHES), [1.0, -1.0])
@@ -87,7 +90,7 @@ def _box_filter(sizes: Light) -> Light:
 
 
 def places_of(poses: Poses, waves: Waves) -> Places:
-    """Return the index in the flattened spectrum of each wave under each pose."""
+    """Return each watermark wave's index in the flattened spectrum, for each pose (scale, angle, stretch, flip)."""
     scale, angle, stretch, flip = poses.T
     along, beside = scale * np.cos(angle), scale * np.sin(angle)
     longer = np.exp(stretch / 2)
@@ -105,7 +108,10 @@ def _all_places() -> Places:
 
 @cache
 def _shift_phases() -> tuple[Light, Light]:
-    """Return the cosine and sine of the phase that each shift adds to each pilot, for one of each opposite pair."""
+    """Return the cosine and sine of the phase that each tested image shift adds to each synchronisation wave.
+
+    Of two opposite shifts, only one is included.
+    """
     down, across = np.mgrid[:MOVES, :MOVES].reshape(2, -1)
     is_first = down * MOVES + across <= -down % MOVES * MOVES + -across % MOVES
     turns = PILOT_WAVES @ np.stack([down, across])[:, is_first] * (2 * np.pi / MOVES)
@@ -121,7 +127,10 @@ def carriers_at(spectrum: Carriers, places: Places) -> Carriers:
 
 
 def agreement(spectrum: Carriers, places: Places) -> Light:
-    """Return each pose's pilot correlation at its best shift, in standard deviations."""
+    """Return how well the watermark's synchronisation waves match, in standard deviations, for each row of `places`.
+
+    A row holds the waves' indices in the spectrum under one geometry. Its best image shift counts.
+    """
     pilots = carriers_at(spectrum, places) * PILOTS.conj()
     cosines, sines = _shift_phases()
     sums = np.abs(pilots.imag @ sines)  # opposite shifts differ only in the sign of this term
@@ -133,7 +142,7 @@ def agreement(spectrum: Carriers, places: Places) -> Light:
 
 
 def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
-    """Return the best distinct poses after refinement, best first, and their pilot correlations."""
+    """Return the watermark's likeliest poses (scale, angle, stretch, flip), best first, and their correlations."""
     poses = _all_poses()[agreement(spectrum, _all_places()).argsort()[::-1][:BEST_POSES]]
     for step in REFINEMENTS:
         shifts = np.array([*product((-step, 0, step), repeat=3)], np.float32)
@@ -152,7 +161,10 @@ def likely_poses(spectrum: Carriers) -> tuple[Poses, NDArray[np.float32]]:
 
 
 def data_at(spectrum: Carriers, poses: Poses) -> Carriers:
-    """Return the data carriers for each pose, with their phases corrected for that pose's best shift."""
+    """Return the amplitudes of the watermark's data waves for each pose (scale, angle, stretch, flip).
+
+    Their phases are corrected for the image shift that fits the pose best.
+    """
     places = places_of(poses, WAVES)
     pilots = carriers_at(spectrum, places[:, DATA:]) * PILOTS.conj()
     grid = np.zeros((len(poses), FINE_MOVES, FINE_MOVES), np.complex64)

@@ -19,10 +19,13 @@ from numpy.typing import NDArray
 from .code_word import CODED, Signs
 
 TILE: Final = 80
-"""The side of the repeating tile, in pixels of the working copy (see `detail`). Four fit across a square copy."""
+"""The side length of the watermark's repeating tile, in pixels of the resized image (see `detail.SIDE`)."""
 
 SMALL_TILE: Final = 96
-"""The tile side for small images. Their finest detail is easily lost, so they get longer waves."""
+"""The side length in pixels of the watermark's repeating tile for small images.
+
+Their finest detail is easily lost, so they get longer waves.
+"""
 
 SMALL_SIDE: Final = 400
 """Images with fewer pixels than a square of this side use `SMALL_TILE`."""
@@ -32,7 +35,7 @@ FASTEST: Final = 18.3
 """The upper bound on the waves' frequencies, in cycles per tile."""
 
 DATA: Final = CODED // 2
-"""The number of waves that carry the code word. The remaining waves are pilots."""
+"""The number of watermark waves that carry data. The remaining waves, the pilots, serve for synchronisation."""
 
 Carriers = NDArray[np.complex64]
 
@@ -62,13 +65,13 @@ _FLIPS: Final = np.where(_pseudo_random("flips", CODED) >> 31, 1, -1).astype(np.
 
 
 def carriers_of(signs: Signs) -> Carriers:
-    """Map a code word to the unit complex amplitude of each wave, followed by the pilots."""
+    """Convert a watermark's coded bits to a unit complex amplitude per wave, and append the synchronisation waves."""
     pairs = (signs * _FLIPS)[_PLACES].reshape(DATA, 2) / np.float32(np.sqrt(2))
     return np.concatenate([pairs[:, 0] + 1j * pairs[:, 1], PILOTS]).astype(np.complex64)
 
 
 def signs_of(carriers: Carriers) -> Signs:
-    """Invert `carriers_of`: return the code word's soft values from rows that start with the `DATA` data carriers."""
+    """Invert `carriers_of`: convert rows of wave amplitudes to soft values (noisy signs) of the coded bits."""
     data = carriers[..., :DATA]
     signs = np.empty((*data.shape[:-1], CODED), np.float32)
     signs[..., _PLACES] = np.stack([data.real, data.imag], axis=-1).reshape(signs.shape)

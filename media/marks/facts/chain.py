@@ -21,7 +21,7 @@ from .values import ACTIVE, PARENT, Origin, Step
 
 STEPS_MAX: Final = 1000
 ACTIONS_MAX: Final = 2000
-"""Most actions and action templates accepted in one manifest."""
+"""Maximum number of actions and action templates accepted in one C2PA manifest."""
 NAME_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 50
 
@@ -44,11 +44,18 @@ ORIGINS: Final[Mapping[str, Origin]] = {
 _SYNTHETIC: Final = (Origin.GENERATED, Origin.COMPOSITE)
 
 ReadManifest = Callable[[str], tuple[Mapping[str, Any], Step] | None]
-"""A function from a manifest's label to (its JSON, a `Step` with its signer and check results), or None if absent."""
+"""A function that looks up a C2PA manifest by its label, and returns None if there is no such manifest.
+
+It returns the manifest's JSON, and a `Step` that holds its signer and verification results.
+"""
 
 
 class Stated(NamedTuple):
-    """An image's origin, with the index of the step that states it and the source types that imply it."""
+    """How an image was made, according to its C2PA manifests.
+
+    `step` is the index of the entry in the image's history that states this, and `sources` are the IPTC
+    Digital Source Types that imply it.
+    """
 
     origin: Origin = Origin.UNSTATED
     step: int | None = None
@@ -56,10 +63,11 @@ class Stated(NamedTuple):
 
 
 def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
-    """Return a step for the `active` manifest and for each ingredient behind it, visiting each manifest once.
+    """Return an image's history: a `Step` for the C2PA manifest labelled `active`, and for each of its ingredients.
 
-    Parents are followed first, so a manifest that is both an ancestor and a component counts as an ancestor.
-    Raises DecodeError beyond `STEPS_MAX` steps.
+    Ingredients are followed recursively, and each manifest is visited once. Parents are followed first, so a
+    manifest that is both an ancestor and a component counts as an ancestor. Raises DecodeError beyond
+    `STEPS_MAX` steps.
     """
     steps: list[Step] = []
     seen: set[str] = set()
@@ -89,10 +97,10 @@ def follow_chain(active: str, read: ReadManifest) -> tuple[Step, ...]:
 
 
 def find_origin(steps: Sequence[Step], index: int = 0) -> Stated:
-    """Return the origin of the image that `steps[index]` describes, taking its ingredients into account.
+    """Return how the image at `steps[index]` of a C2PA history was made, taking its ingredients into account.
 
-    A later edit never undoes "generated". If several steps state the origin, the newest is reported, because
-    the fewest signers lie between it and the file.
+    A generated image still counts as generated after later edits. If several manifests state the origin, the
+    newest is reported, because the fewest signers lie between it and the file.
     """
     own = {kind: _stated(steps, index, kind) for kind in Origin}
     earlier = [
@@ -163,7 +171,10 @@ def _with_content(step: Step, manifest: Mapping[str, Any]) -> Step:
 
 
 def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) -> str | None:
-    """Return the first model named in an AI disclosure, with the version of the software agent of that name."""
+    """Return the first model named in a C2PA manifest's AI disclosure, or None.
+
+    If an action has a `softwareAgent` of the same name, its version is appended.
+    """
     disclosures = (
         item.get("data")
         for item in maps_in(manifest, "assertions")
@@ -182,7 +193,11 @@ def _model(manifest: Mapping[str, Any], actions: Sequence[Mapping[str, Any]]) ->
 def _action_sources(
     actions: Sequence[Mapping[str, Any]], templates: Sequence[Mapping[str, Any]]
 ) -> Iterator[str]:
-    """Yield each action's source types, falling back on the template for that action and then on the `*` template."""
+    """Yield the Digital Source Types of each C2PA action.
+
+    An action that states none takes the type from its action template, or else from the wildcard template
+    `*`.
+    """
     defaults = {str(item.get("action")): found[:1] for item in templates if (found := _source_types(item))}
     for action in actions:
         own = _source_types(action) + _source_types(action.get("parameters"))
@@ -201,7 +216,7 @@ def _source_types(content: object) -> list[str]:
 
 
 def _terms(addresses: Iterable[str]) -> tuple[str, ...]:
-    """Return the short names of source types. Those in `ORIGINS` come first, so that truncation cannot drop them."""
+    """Convert Digital Source Type URIs to at most `NAMES_MAX` short names, preferring those listed in `ORIGINS`."""
     return tuple(sorted(_names(map(term_of, addresses)), key=lambda term: term not in ORIGINS)[:NAMES_MAX])
 
 

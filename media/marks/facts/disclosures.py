@@ -21,7 +21,7 @@ _GPS_LATITUDE: Final = 2
 
 
 def find_disclosures(data: bytes) -> tuple[str, ...]:
-    """Return which of `PROMPTS` and `POSITIONS` the file's text chunks, EXIF or XMP contain."""
+    """Return the kinds of private data in an image file's metadata: `PROMPTS`, GPS `POSITIONS`, both or neither."""
     blocks = list(find_blocks(data))
     if not blocks:
         return ()

@@ -47,9 +47,9 @@ _AIGC_LABEL: Final = r'"Label\\?"\s*:\s*\\?"?[123]\b'
 class _Field:
     tool: str
     keys: tuple[str, ...]
-    """The PNG keywords, EXIF tags or XMP properties in which the tool writes this field, in lower case."""
+    """The PNG keywords, EXIF tags or XMP properties in which an image generator writes its metadata, in lower case."""
     patterns: tuple[str, ...]
-    """Regular expressions that the field's text must all match."""
+    """Regular expressions that must all match a metadata field's text for it to identify the generator."""
     has_prompt: bool = True
 
     def matches(self, key: str, text: str) -> bool:

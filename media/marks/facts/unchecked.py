@@ -23,7 +23,10 @@ _X5CHAIN: Final = (33, "x5chain")
 
 
 def read_unchecked(manifest: bytes) -> tuple[dict[str, Any], Step]:
-    """Return a manifest as the C2PA library's JSON, and a step with its unverified signer. May raise DecodeError."""
+    """Parse a C2PA manifest without verifying it. Raise DecodeError if it is damaged.
+
+    Return its content in the C2PA library's JSON format, and a `Step` that names its signer.
+    """
     assertions = list(read_assertions(manifest, (ACTIONS, DISCLOSURE, INGREDIENT, *METADATA)))
     claim = read_cbor(_part(manifest, "c2pa.claim") or b"\xa0")
     claim = claim if isinstance(claim, dict) else {}

@@ -53,7 +53,7 @@ _TIME_STAMPS: Final = {
     "timeStamp.trusted": TimeStamp.TRUSTED,
     "timeStamp.validated": TimeStamp.UNTRUSTED,
 }
-"""The time stamp state for each C2PA status code. As in `_CERTIFICATES`, the first row whose code was reported wins."""
+"""Maps C2PA status codes to the state of a time stamp. If several codes were reported, the first listed wins."""
 
 
 def validate(data: bytes, store: bytes, manifests: Mapping[str, bytes], trust: TrustLists) -> ManifestFacts:
@@ -161,7 +161,10 @@ def _is_unchanged(data: bytes, whole: Store, manifests: Mapping[str, bytes]) -> 
 
 
 def _has_signed_hash(data: bytes, manifest: bytes) -> bool:
-    """Return whether a file matches the SHA-256 in its manifest, for a hash that excludes exactly one byte range."""
+    """Return whether a file matches the SHA-256 in its C2PA manifest.
+
+    Only a hash that excludes exactly one byte range is supported; any other gives False.
+    """
     match [item for _, item in read_assertions(manifest, ("c2pa.hash.data",))]:
         case [{"exclusions": [{"start": int(start), "length": int(length)}], "hash": bytes(signed)}]:
             digest = hashlib.sha256(memoryview(data)[:start])

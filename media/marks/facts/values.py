@@ -61,11 +61,14 @@ class Step:
     """One step in an image's history: a C2PA manifest, or an ingredient that has a source type but no manifest."""
 
     id: str | None
-    """The manifest's label. None for an ingredient, which inherits signer and checks from the manifest that lists it."""
+    """The C2PA manifest's label, or None for an ingredient that has no manifest.
+
+    Such an ingredient takes its signer and verification results from the manifest that lists it.
+    """
     relationship: str = ACTIVE
     """`active` for the newest manifest; otherwise its C2PA relationship: `parentOf`, `componentOf` or `inputTo`."""
     used_by: int | None = None
-    """Index of the step that has this one as an ingredient."""
+    """Index in `ManifestFacts.steps` of the manifest that lists this one as an ingredient; None for the newest."""
     signer: str | None = None
     organisation: str | None = None
     software: tuple[str, ...] = ()
@@ -73,7 +76,7 @@ class Step:
     """The generator named in the `c2pa.ai-disclosure` assertion, with its version if an action states one."""
     actions: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
-    """The IPTC Digital Source Types that the step states, as short names such as `digitalCapture`."""
+    """The IPTC Digital Source Types that this manifest or ingredient states, as short names like `digitalCapture`."""
     camera: str | None = None
     """The camera's make and model, from the signed EXIF of a manifest without ingredients."""
     signature_valid: bool | None = None
@@ -97,23 +100,23 @@ class ManifestFacts:
     image_unchanged: bool | None = None
     """Whether the file is unchanged since its newest manifest was signed; None if that is unknown."""
     steps: tuple[Step, ...] = ()
-    """The image's history, newest first: each step comes before its ingredients."""
+    """The C2PA manifests and ingredients in the image's history, newest first, each before its own ingredients."""
     problems: tuple[str, ...] = ()
     """The failure codes that the C2PA library reported."""
     origin: Origin = Origin.UNSTATED
     origin_index: int | None = None
-    """Index in `steps` of the step that states the origin."""
+    """Index in `steps` of the C2PA manifest or ingredient that states how the image was made; None if none does."""
     sources: tuple[str, ...] = ()
     """The source types that determine `origin`; empty if it follows only from a camera's signed EXIF."""
 
     @property
     def active(self) -> Step | None:
-        """The step of the newest manifest, the only one whose signature covers the file's bytes."""
+        """The newest C2PA manifest, the only one whose signature covers the file's bytes; None if there is none."""
         return self.steps[0] if self.steps else None
 
     @property
     def origin_step(self) -> Step | None:
-        """The step that states the image's origin, if any does."""
+        """The C2PA manifest or ingredient that states how the image was made; None if none does."""
         return None if self.origin_index is None else self.steps[self.origin_index]
 
     @property
@@ -177,7 +180,10 @@ class ManifestFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Label:
-    """A finding that a file has a generator's unsigned metadata. It never contains text from the file."""
+    """A record that an image file contains unsigned metadata left by a generator such as ComfyUI.
+
+    It never contains text from the file.
+    """
 
     tool: str
     field: str
