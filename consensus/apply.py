@@ -127,12 +127,19 @@ class Transition(RoleChanges):
             self.state = whole
 
     def _complete_history(self) -> None:
-        """Append the parent's hash to the history tree, once. This is deferred because few statements need it."""
+        """Append the parent block's hash to the Merkle tree of all block hashes, unless that is already done.
+
+        This is deferred because few statements need it.
+        """
         if self.state.history_size() < self.height:
             self.state.append_history(self._parent_hash)
 
     def _complete_index(self) -> None:
-        """Add the block's records to the record index. The first version 2 block also adds all earlier records."""
+        """Add this block's pixel hashes to the index of all registered pixel hashes.
+
+        The index exists since protocol version 2, whose first block also adds the hashes of all earlier
+        blocks.
+        """
         if not has_second_rules(self.version):
             return
         begins = not has_second_rules(self.parent.schedule().version_at(self.height - 1))
@@ -202,7 +209,10 @@ class Transition(RoleChanges):
         return entry
 
     def image_batch(self, statement: Statement, _payload: ImageBatch) -> None:
-        """Register a batch. The model, clustering and filter that it names must be stages of those types."""
+        """Register a batch of images.
+
+        Any training, clustering or filter stage that the batch names must be on the chain and have that type.
+        """
         batch = statement.header.batch
         if batch is None:
             raise RuleViolation("bad-payload", expected="a batch header", got="none")
@@ -225,7 +235,7 @@ class Transition(RoleChanges):
         self._batches.append(_payload)
 
     def stage(self, statement: Statement, payload: Stage) -> None:
-        """Register a stage. Its inputs must already be on the chain."""
+        """Register a provenance stage, such as training. The statements that it lists as inputs must be on the chain."""
         for reference in payload.inputs:
             self._entry(reference, "an input")
         self._put_stage(statement, payload.stage_type)
@@ -237,7 +247,10 @@ class Transition(RoleChanges):
         self.state.put_stage(statement.id, entry)
 
     def view_grant(self, statement: Statement, payload: ViewGrant) -> None:
-        """Check a view grant: only a batch's author may share its content key, and only with a viewer."""
+        """Check a statement that shares a private batch's decryption key.
+
+        Only the batch's author may share it, and only with a key that has the viewer role.
+        """
         if self._batch_entry(payload.batch).author != statement.author:
             raise RuleViolation(
                 "unauthorized-author", expected="the author of the batch", got=statement.author.hex()
@@ -254,7 +267,7 @@ class Transition(RoleChanges):
             )
 
     def retract(self, statement: Statement, payload: Retract) -> None:
-        """Withdraw a batch, a stage or a record. Only its author or an administrator may do so."""
+        """Withdraw a batch, a provenance stage or one image. Only its author or an administrator may do so."""
         entry = self._entry(payload.target, "a statement to retract")
         is_admin = self.parent.role(Role.ADMIN, statement.author).holds_at(self.height)
         if entry.author != statement.author and not is_admin:
@@ -272,14 +285,21 @@ class Transition(RoleChanges):
             self.state.put_stage(payload.target, replace(entry, retracted_height=self.height))
 
     def attestation(self, _statement: Statement, payload: Attestation) -> None:
-        """Check that the attested batch is on the chain and, since version 2, count the attestation."""
+        """Apply an auditor's claim that it reproduced a registered image.
+
+        The image's batch must be on the chain. Since protocol version 2, the state counts the keys that
+        attest each image.
+        """
         self._batch_entry(payload.batch)
         if has_second_rules(self.version):
             key = attested_key(payload.batch, payload.record, payload.pixel_hash)
             self.state.count_author(key, _statement.author, self.height)
 
     def checkpoint(self, statement: Statement, payload: Checkpoint) -> None:
-        """Count an administrator's checkpoint vote for an ancestor of this block; a quorum makes it final."""
+        """Count an administrator's vote to make an ancestor of this block final.
+
+        It becomes final once a quorum has voted.
+        """
         self._complete_history()
         leaf = self.state.overlay.get(Bucket.HISTORY, node_key(0, payload.height))
         if leaf != merkle.leaf_hash(payload.block_hash):

@@ -59,7 +59,7 @@ class Header:
     previous: bytes
     """Hash of the parent header. In block 0, this is the network id."""
     body_root: bytes
-    """Commitment to the block's statements; see :meth:`Body.root`."""
+    """Hash that commits to the block's statements; see :meth:`Body.root`."""
     state_root: bytes
     """Merkle root of the chain state after this block."""
     time_ms: int

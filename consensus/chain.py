@@ -53,13 +53,13 @@ __all__ = (
 )
 
 LOCATOR_DENSE = 10
-"""Consecutive hashes at the start of a block locator, after which its steps double (as in Bitcoin)."""
+"""Number of consecutive hashes that start a block locator. The gaps between later ones double, as in Bitcoin."""
 
 UNLIMITED_REORG = 2**63
 
 
 PRODUCERS_SHARED_MAX = 4096
-"""Most producer keys that are interned to save memory. The table is cleared when it reaches this size."""
+"""Maximum number of producer keys in the interning table that saves memory. The table is cleared when full."""
 
 _work = lru_cache(maxsize=1024)(block_work)
 
@@ -220,7 +220,7 @@ class BlockTree:
         return node
 
     def begin_at(self, past: Past, height: int) -> None:
-        """Start a new tree at the stored block at ``height``. Older headers are read from ``past`` on demand."""
+        """Start the header tree at block ``height``. Older headers are read on demand from the store ``past``."""
         self.active.past = past
         if height == 0:
             return
@@ -334,7 +334,7 @@ class BlockTree:
 
     @staticmethod
     def _ends_better_chain(node: HeaderNode, work: int) -> bool:
-        """Return whether ``node`` is the last block of a branch that has all its bodies and more than ``work``."""
+        """Return whether ``node`` ends a branch whose bodies have all arrived and whose chainwork exceeds ``work``."""
         return node.linked and node.chainwork > work and not any(child.linked for child in node.children())
 
     def without_body(self, node: HeaderNode) -> tuple[HeaderNode, ...]:

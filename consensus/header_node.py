@@ -49,7 +49,7 @@ class HeaderNode:
         chainwork: int,
         parent: HeaderNode | None,
     ) -> None:
-        """Create a node. :meth:`BlockTree.restore` adds it to its parent's children."""
+        """Create a node of the header tree. :meth:`BlockTree.restore` later adds it to its parent's children."""
         self.hash = block_hash
         self.height = height
         self.time_ms = time_ms
@@ -142,7 +142,10 @@ class Past(Protocol):
     """Read access to the older headers of the active chain, which are stored but not kept in memory."""
 
     def find(self, block_hash: bytes, *, below: int) -> PastNode | None:
-        """Look up a header that is active at a height under ``below``, or marked invalid. Return None otherwise."""
+        """Return the header with this hash if it is marked invalid, or on the active chain under height ``below``.
+
+        Return None for any other hash.
+        """
         ...
 
     def hashes(self, start: int, stop: int) -> Sequence[bytes]:

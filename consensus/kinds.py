@@ -52,7 +52,7 @@ class Role(IntEnum):
 
 
 class StageType(IntEnum):
-    """Step of the producer's pipeline that a ``stage`` statement records (u8 on the wire)."""
+    """The step in making images, such as training, that a ``stage`` statement records (u8 on the wire)."""
 
     DATASET = 1
     TRAINING = 2
@@ -64,7 +64,7 @@ class StageType(IntEnum):
 
     @property
     def label(self) -> str:
-        """The step's name, e.g. ``training``."""
+        """The name of this type of provenance stage in messages, e.g. ``training``."""
         return self.name.lower()
 
 

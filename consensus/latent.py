@@ -20,7 +20,7 @@ OFFSET = UNIFORMS_PER_VALUE * 0xFFFF // 2
 """Mean of the sum of twelve uniform 16-bit integers: 393,210."""
 
 SCALE = 65_536
-"""A latent value is integer / SCALE: exact in IEEE 754 binary32 (19 significant bits)."""
+"""Divisor that turns an integer latent component into a float. The result is exact in float32 (19 significant bits)."""
 
 SEED_BYTES = 32
 MAX_INDEX = 2**32 - 1

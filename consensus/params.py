@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 PROTOCOL_DRAFT = 2
-"""Draft number of the specification that a genesis declares to start with protocol version 1."""
+"""Draft number of the protocol specification that is written in the genesis of a protocol version 1 network."""
 
 DRAFTS: Mapping[int, int] = MappingProxyType({FIRST_VERSION: PROTOCOL_DRAFT, SECOND_VERSION: 3})
 """Maps a network's initial protocol version to the draft number in its genesis, which the network id covers."""
@@ -40,7 +40,10 @@ MAX_ADMINISTRATORS = 64
 MAX_GRANTS = 1_024
 MAX_NETWORK_NAME_BYTES = 64
 GRANTED_ROLES = frozenset({Role.PRODUCER, Role.SUBMITTER})
-"""Roles that a genesis may grant besides ``admin``. A viewer needs an encryption key, and so a role proposal."""
+"""Roles that a genesis may grant besides ``admin``.
+
+The viewer role needs an encryption key, which only a later role proposal can carry.
+"""
 
 MEDIAN_TIME_SPAN = 11
 """Number of recent headers whose median time the next header's time must exceed (as in Bitcoin)."""
@@ -67,9 +70,16 @@ class Params:
     spacing_ms: int = 10_000
     """Target time between blocks."""
     half_life_ms: int = 3_600_000
-    """Under ASERT, the difficulty halves when the chain is this far behind schedule, and doubles when ahead."""
+    """Half-life of the ASERT difficulty algorithm.
+
+    The difficulty halves when the chain falls this far behind its block schedule, and doubles when it gets
+    this far ahead.
+    """
     pow_limit_bits: int = 0x1F010000
-    """Easiest allowed target (default 2**240, or 65,536 hashes on average). ASERT starts from it."""
+    """Easiest allowed proof-of-work target, in compact form.
+
+    Difficulty adjustment starts from it. The default is 2**240, or 65,536 hashes per block on average.
+    """
     fixed_digits: int = 4
     """With fixed difficulty, the leading zero hex digits that a block hash needs, as in the PPSA-GAN paper."""
     heartbeat_ms: int = 9_000
@@ -78,20 +88,20 @@ class Params:
     It is below ``spacing_ms``, so that the target of an idle network settles instead of drifting.
     """
     future_limit_ms: int = 60_000
-    """How far a header's time may be ahead of the node's clock; at most half-life / 8."""
+    """How far a header's timestamp may be ahead of the node's clock. It must not exceed ``half_life_ms`` / 8."""
     max_statement_bytes: int = MIB
     max_body_bytes: int = 16 * MIB
     max_statements: int = 65_536
-    """Most statements in one block."""
+    """Maximum number of statements in one block."""
     max_author_bytes: int = 16 * MIB
-    """Most bytes of statements by one author in one block."""
+    """Maximum number of bytes of statements by one author in one block."""
     producer_share: int = 0
-    """Most blocks that one producer may sign among the last ``producer_window``. 0 disables the limit."""
+    """Maximum number of blocks that one producer may sign among the last ``producer_window``. 0 means no limit."""
     producer_window: int = 0
     quorum: int = 1
     """Number of distinct administrators who must agree on a role change, checkpoint or upgrade."""
     max_author_day_bytes: int = 0
-    """Most bytes of statements by one author in one day. 0 disables the limit."""
+    """Maximum number of bytes of statements by one author in one day. 0 disables the limit."""
 
     def values(self) -> list[int]:
         """Return the fields in encoding order, omitting those in :data:`ADDED_PARAMS` that are zero."""

@@ -71,7 +71,11 @@ def _fields(data: bytes, name: str, size: int) -> list[Value]:
 
 
 def _fields_with_addition(data: bytes, name: str, size: int) -> tuple[list[Value], list[Value]]:
-    """Return a payload's version 1 fields, and a list with the extra version 2 field if it is present."""
+    """Decode a payload of `size` fields, to which protocol version 2 may add one more.
+
+    Return the first `size` fields, and a list with the added field, which is empty if there is none. `name`
+    is used in errors.
+    """
     value = unpack(data, max_bytes=MAX_PAYLOAD_BYTES)
     if isinstance(value, list) and len(value) == size + 1 and value[-1] is not None:
         return value[:-1], value[-1:]
@@ -96,7 +100,7 @@ class ImageBatch:
     """The payload that registers images: one record for each. The signed header commits to it by hash."""
 
     records: Records
-    """1 to ``MAX_BATCH_RECORDS`` records."""
+    """One record for each image that the batch registers: at least 1 and at most ``MAX_BATCH_RECORDS``."""
     perceptual: bytes | None
     """The 32-byte perceptual hashes of all records, concatenated. None if there are none, as in a private batch."""
     seed: bytes | None
@@ -135,13 +139,13 @@ class ImageBatch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stage:
-    """One step of a producer's pipeline, linked to the steps that it used."""
+    """A provenance stage: one step in making images, such as training, with the ids of the steps that it used."""
 
     stage_type: StageType
     artifact: bytes
-    """SHA-256 of the step's output (model weights, data set listing, centroids), or zeros if there is none."""
+    """SHA-256 of this provenance stage's output, such as model weights or a data set listing. Zeros if it has none."""
     inputs: tuple[bytes, ...]
-    """Statement ids of the stages or batches that this step used."""
+    """Statement ids of the earlier provenance stages or image batches that this stage used as input."""
     name: str
     details: tuple[tuple[str, str], ...]
     """Free-form (key, value) pairs, with keys strictly ascending by their UTF-8 bytes."""
@@ -281,13 +285,13 @@ class KeyRotate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ViewGrant:
-    """The content key of an encrypted batch, wrapped for one viewer (RFC 9180, HPKE)."""
+    """The decryption key of a private batch, encrypted for one viewer with HPKE (RFC 9180)."""
 
     batch: bytes
     viewer: bytes
     wrapped_key: bytes
     until_height: int | None = None
-    """Last height at which the grant is valid, or None if it never expires. Since protocol version 2."""
+    """Last block height at which the viewer's access is valid, or None if it never expires. Since protocol version 2."""
 
     def has_ended(self, height: int) -> bool:
         """Return whether the grant has expired at block ``height``."""
@@ -310,7 +314,7 @@ class ViewGrant:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retract:
-    """Withdraws a batch, a stage, or one record of a batch. Nothing is removed from the chain."""
+    """Withdraws a batch, one image of a batch, or a provenance stage. Nothing is removed from the chain."""
 
     target: bytes
     record: int | None

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from .payloads import AnyPayload, Cancel
 
 UNPUBLISHED_DETAIL: Final = ("files", "unpublished")
-"""A detail of a training stage that asks nodes not to publish the files of public batches from that model."""
+"""The (key, value) pair in a model's training statement that asks nodes not to publish that model's image files."""
 
 ERASURE_TAG: Final = "facechain-erase/1"
 _ERASURE: Final = re.compile(rf"{ERASURE_TAG} ([0-9a-f]{{64}})(?: (0|[1-9][0-9]{{0,6}}))?")
@@ -41,7 +41,11 @@ class Publication(StrEnum):
 
     @classmethod
     def of(cls, *, public: bool, model_details: Iterable[tuple[str, str]]) -> Publication:
-        """Derive a batch's publication choice from its ``public`` flag and the details of its training stage."""
+        """Return how much of a batch its author makes public.
+
+        `public` is the flag in the batch's header, and `model_details` are the (key, value) pairs of its
+        model's training statement.
+        """
         if not public:
             return cls.PRIVATE
         return cls.UNPUBLISHED if is_unpublished(model_details) else cls.PUBLISHED
@@ -63,7 +67,7 @@ class FileState(StrEnum):
 
 
 def is_unpublished(details: Iterable[tuple[str, str]]) -> bool:
-    """Return whether a training stage's details ask that the files of its batches stay unpublished."""
+    """Return whether the `details` of a model's training statement ask that its image files stay unpublished."""
     return UNPUBLISHED_DETAIL in details
 
 

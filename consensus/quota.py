@@ -24,7 +24,10 @@ BULKY: Final = frozenset({Kind.IMAGE_BATCH, Kind.STAGE})
 """Kinds of statement that are rejected as soon as the author's daily quota is used up."""
 
 SPARE_BYTES: Final = 2**20
-"""Allowance above the daily quota for other statements, so that an author can still withdraw or rotate a key."""
+"""Bytes by which statements other than batches and provenance stages may exceed an author's daily quota.
+
+This lets an author withdraw an image or rotate its key even after using up the quota.
+"""
 
 _HOUR_MS: Final = 3_600_000
 _LAYOUT: Final = struct.Struct(">QQ")
@@ -32,7 +35,11 @@ _LAYOUT: Final = struct.Struct(">QQ")
 
 @dataclass(frozen=True, slots=True)
 class AuthorDay:
-    """An author's quota usage in its current day, which starts with its first statement after the last day ended."""
+    """The bytes that one author has added to the chain in its current quota day.
+
+    A quota day is a day's worth of blocks. It starts with the author's first statement after the previous one
+    ended.
+    """
 
     first_height: int
     size_bytes: int

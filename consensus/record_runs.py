@@ -22,20 +22,26 @@ from .base.hashing import HASH_BYTES, tagged_hash
 from .base.kv import MissingNode, Nodes
 
 FAN: Final = 8
-"""Number of sorted runs of one level that are merged into one run of the next level."""
+"""Number of equal-level runs (sorted lists of pixel hashes) that are merged into one run of the next level."""
 
 MAX_RUN_ROWS: Final = 3 << 18
-"""Most records in a merged run. This limits the time and memory that a merge adds to validating a block."""
+"""Maximum number of pixel hashes in a run (sorted list) that results from a merge.
+
+This limits the time and memory that a merge adds to validating a block.
+"""
 
 LEAF_HASHES: Final = 16
-"""Pixel hashes per Merkle leaf. A leaf also repeats the next leaf's first hash, so any two neighbours share a leaf."""
+"""Number of pixel hashes per Merkle leaf in the index of registered images.
+
+Each leaf also repeats the next leaf's first hash, so any two neighbouring hashes share a leaf.
+"""
 
 LEAF_BYTES_MAX: Final = (LEAF_HASHES + 1) * HASH_BYTES
 
 INDEX_TAG: Final = "facechain/record-index/v1"
 
 EMPTY_ROOT: Final = merkle.EMPTY_ROOT
-"""Root of the record index when there are no records, and always under protocol version 1."""
+"""Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
 
 _SIZE_KEY: Final = b"size"
 _SIZE_BYTES: Final = 4
@@ -46,23 +52,23 @@ ENTRY_BYTES: Final = _ENTRY.size
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """Describes a sorted run of the record index: the image records of a range of blocks."""
+    """Describes a run: the sorted list of the pixel hashes that were registered in a range of blocks."""
 
     level: int
     first: int
-    """Height of the first block whose records are in the run."""
+    """Height of the first block whose pixel hashes are in this run (sorted list)."""
     last: int
-    """Height of the last block whose records are in the run."""
+    """Height of the last block whose pixel hashes are in this run (sorted list)."""
     rows: int
 
     @classmethod
     def of_block(cls, height: int, rows: int) -> Self:
-        """Return the level 0 run for the records of a single block."""
+        """Describe the not yet merged (level 0) sorted list of the `rows` pixel hashes of block `height`."""
         return cls(level=0, first=height, last=height, rows=rows)
 
     @classmethod
     def over(cls, group: Sequence[Run]) -> Self:
-        """Return the run that results from merging a group of adjacent runs."""
+        """Describe the run that results from merging the adjacent runs (sorted lists of pixel hashes) in `group`."""
         rows = sum(run.rows for run in group)
         return cls(level=group[0].level + 1, first=group[0].first, last=group[-1].last, rows=rows)
 
@@ -71,7 +77,10 @@ class Run:
 
 
 def is_due(group: Sequence[Run]) -> bool:
-    """Return whether these runs must be merged: there are `FAN` of one level, and the result is not too large."""
+    """Return whether these runs (sorted lists of pixel hashes) must be merged into one.
+
+    They must if there are `FAN` of them, all of one level, with at most `MAX_RUN_ROWS` hashes in total.
+    """
     return (
         len(group) == FAN
         and all(run.level == group[0].level for run in group)
@@ -81,7 +90,7 @@ def is_due(group: Sequence[Run]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class RootedRun:
-    """A run of the record index, with the Merkle root over its pixel hashes."""
+    """The description of a run (a sorted list of registered pixel hashes), with the Merkle root over its hashes."""
 
     run: Run
     root: bytes
@@ -104,23 +113,23 @@ class RootedRun:
 
 
 def leaf_count(rows: int) -> int:
-    """Return the number of Merkle leaves in a run of ``rows`` records."""
+    """Return the number of Merkle leaves needed for a sorted list of ``rows`` pixel hashes."""
     return -(-rows // LEAF_HASHES)
 
 
 def leaf_hashes(hashes: bytes) -> list[bytes]:
-    """Return the Merkle leaf hashes for a run's pixel hashes, which are given sorted and concatenated."""
+    """Return the Merkle leaf hashes over `hashes`, which are pixel hashes, sorted and concatenated."""
     step = LEAF_HASHES * HASH_BYTES
     return [merkle.leaf_hash(hashes[start : start + LEAF_BYTES_MAX]) for start in range(0, len(hashes), step)]
 
 
 def run_root(hashes: bytes) -> bytes:
-    """Return the Merkle root of a run's pixel hashes, given sorted and concatenated, with duplicates included."""
+    """Return the Merkle root over `hashes`, which are pixel hashes, sorted and concatenated, duplicates included."""
     return merkle.root(leaf_hashes(hashes))
 
 
 def sorted_hashes(hashes: Iterable[bytes]) -> bytes:
-    """Sort and concatenate pixel hashes, which is the form in which a run stores them."""
+    """Sort and concatenate pixel hashes, which is the form in which the index of registered images keeps them."""
     return b"".join(sorted(hashes))
 
 
@@ -128,19 +137,19 @@ def sorted_hashes(hashes: Iterable[bytes]) -> bytes:
 
 
 class RunSource(Protocol):
-    """Provides the sorted runs of image records for all blocks before the one being connected."""
+    """Provides the runs (sorted lists of pixel hashes) of all blocks before the one being validated."""
 
     def runs(self) -> Sequence[Run]:
-        """Return the runs of all earlier blocks, oldest first, with every merge that is due already applied."""
+        """Return the runs (sorted lists of pixel hashes) of all earlier blocks, oldest first and already merged."""
         ...
 
     def root(self, run: Run) -> bytes:
-        """Return :func:`run_root` over the pixel hashes of a run."""
+        """Return the Merkle root over the sorted pixel hashes of the range of blocks that `run` describes."""
         ...
 
 
 class NoRuns:
-    """A `RunSource` for callers that store no records. It works only as long as no runs need merging."""
+    """A `RunSource` for callers that store no pixel hashes. It fails once the hashes of earlier blocks must be merged."""
 
     def runs(self) -> Sequence[Run]:
         return ()
@@ -151,12 +160,15 @@ class NoRuns:
 
 
 def extend(root: bytes, run: RootedRun) -> bytes:
-    """Return the record index root after appending ``run`` to the runs that ``root`` commits to."""
+    """Return the new root of the index of registered pixel hashes after appending the sorted list ``run``.
+
+    ``root`` is the root before that.
+    """
     return tagged_hash(INDEX_TAG, root, run.encode())
 
 
 def index_root(runs: Iterable[RootedRun]) -> bytes:
-    """Return the record index root for all runs of a chain, given oldest first."""
+    """Return the root of the index of registered pixel hashes, given all its runs (sorted lists), oldest first."""
     root = EMPTY_ROOT
     for run in runs:
         root = extend(root, run)
@@ -164,7 +176,10 @@ def index_root(runs: Iterable[RootedRun]) -> bytes:
 
 
 def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the (key, value) pairs that a :class:`RunStack` stores for these runs (oldest first), in key order."""
+    """Yield the chain state's (key, value) pairs for the index of registered pixel hashes, in key order.
+
+    `runs` describes all sorted lists of hashes in that index, oldest first.
+    """
     root, size = EMPTY_ROOT, 0
     for run in runs:
         root = extend(root, run)
@@ -175,35 +190,38 @@ def stack_rows(runs: Iterable[RootedRun]) -> Iterator[tuple[bytes, bytes]]:
 
 
 class RunStack:
-    """The list of sorted record runs in the chain state. Each is stored with the index root up to that run."""
+    """The chain state's index of registered pixel hashes, as a list of runs (sorted lists of hashes).
+
+    For each run it stores the description, the Merkle root, and the root of the whole index up to that run.
+    """
 
     def __init__(self, nodes: Nodes) -> None:
-        """Use ``nodes``, the state's record index bucket, as storage."""
+        """Read and write the index of registered pixel hashes in ``nodes``, its table in the chain state."""
         self._nodes = nodes
 
     @property
     def size(self) -> int:
-        """Number of runs."""
+        """Number of runs (sorted lists of pixel hashes) in the index of registered images."""
         return int.from_bytes(self._nodes.get(_SIZE_KEY) or b"", "big")
 
     def root(self) -> bytes:
-        """Return the root over all runs. Raises MissingNode if the stored data is damaged."""
+        """Return the hash that commits to all registered pixel hashes. Raises MissingNode if the store is damaged."""
         return self._root_at(self.size)
 
     def runs(self) -> tuple[RootedRun, ...]:
-        """Return all runs, oldest first. Raises MissingNode if the stored data is damaged."""
+        """Return all runs (sorted lists of pixel hashes), oldest first. Raises MissingNode if the store is damaged."""
         return tuple(self._at(position) for position in range(self.size))
 
     def fill(self, source: RunSource) -> None:
-        """Initialise the index with the runs of all earlier blocks, when protocol version 2 activates."""
+        """Fill the index of registered pixel hashes with those of all earlier blocks, when protocol version 2 starts."""
         for key, value in stack_rows(RootedRun(run, source.root(run)) for run in source.runs()):
             self._nodes.put(key, value)
 
     def add(self, height: int, hashes: bytes, source: RunSource) -> None:
-        """Apply the merges that are due, then append a run of one block's pixel hashes (sorted and concatenated).
+        """Add the pixel hashes of block ``height``, sorted and concatenated, to the index as a new run (sorted list).
 
-        Merging first means that only hashes of earlier blocks are merged, and ``source`` has already sorted
-        those.
+        Older runs that are due to be merged are merged first. Merges thus involve only earlier blocks, whose
+        sorted hashes ``source`` already has.
         """
         position = self.size
         tail: list[Run] = []
@@ -222,7 +240,7 @@ class RunStack:
             self._replace(kept - 1, [RootedRun(tail[-1], source.root(tail[-1])), own])
 
     def _replace(self, position: int, runs: Sequence[RootedRun]) -> None:
-        """Replace all runs from ``position`` onwards with ``runs``."""
+        """Replace the stored runs (sorted lists of pixel hashes) from index ``position`` onwards with ``runs``."""
         root, size = self._root_at(position), self.size
         for number, run in enumerate(runs, start=position):
             root = extend(root, run)

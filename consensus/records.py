@@ -107,7 +107,7 @@ class Records:
         ]
 
     def root(self) -> bytes:
-        """Return the records root that a batch header commits to."""
+        """Return the Merkle root over these image records, which is stored in their batch's signed header."""
         return root(self.leaf_hashes())
 
     def prove(self, index: int) -> tuple[bytes, ...]:

@@ -16,7 +16,7 @@ RADIX_BITS: Final = 16
 """Fractional bits of the fixed-point exponent in the ASERT formula."""
 
 MAX_HEX_DIGITS: Final = 64
-"""A hash has 64 hex digits."""
+"""Number of hex digits in a block hash, and so the most leading zeros that a fixed difficulty can require."""
 
 _HASH_BITS: Final = 256
 _RADIX: Final = 1 << RADIX_BITS

@@ -47,14 +47,14 @@ class RoleChanges:
         return self.parent.schedule().version_at(self.height)
 
     def role_proposal(self, statement: Statement, payload: RoleProposal) -> None:
-        """Open a proposal with the proposer's approval."""
+        """Record a proposal to change a role or the quorum. It counts as approved by the administrator who signed it."""
         entry = ProposalEntry(
             payload=statement.payload, height=self.height, approvals=(statement.author,), effective_height=0
         )
         self._settle(statement.id, entry, payload)
 
     def role_approval(self, statement: Statement, payload: RoleApproval) -> None:
-        """Add one approval to an open proposal."""
+        """Add an administrator's approval to a pending role proposal, and apply the proposal if it now has a quorum."""
         entry = self.state.proposal(payload.proposal)
         if entry is None or entry.effective_height:
             got = "none" if entry is None else f"one that took effect at height {entry.effective_height}"
@@ -87,8 +87,9 @@ class RoleChanges:
         return state.quorum() or self.params.quorum
 
     def _change_quorum(self, quorum: int) -> None:
-        """Set a new quorum. It must be a majority, so that two halves cannot both decide, and be reachable.
+        """Change the number of administrators who must agree.
 
+        It must be more than half of them, so that two halves cannot both decide, and at most all of them.
         Only one change is allowed per block, so that the proposals alone determine the quorum after each
         block.
         """
@@ -142,7 +143,7 @@ class RoleChanges:
         self.state.close_role(payload.role, payload.subject, following, payload.suspect_since)
 
     def key_rotate(self, statement: Statement, payload: KeyRotate) -> None:
-        """Move every open role of the author to the new key from the next block on."""
+        """Transfer all current roles of the statement's author to its new key, from the next block on."""
         if any(self.state.role(role, payload.new_key).intervals for role in Role):
             raise RuleViolation(
                 "state-conflict", expected="a new key that never held a role", got=payload.new_key.hex()
@@ -170,7 +171,7 @@ class RoleChanges:
             raise RuleViolation("state-conflict", expected="a key of prime order", got=key.hex())
 
     def _check_no_revocation(self, key: bytes) -> None:
-        """Reject the rotation of a key with a recent revocation proposal, which rotating would let it escape."""
+        """Refuse to rotate `key` if revoking one of its roles was proposed recently. A new key would escape that."""
         asked = self.state.revocation(key)
         free = asked + blocks_of_days(REVOCATION_DAYS, self.params.spacing_ms)
         if asked and self.height < free:
@@ -181,7 +182,11 @@ class RoleChanges:
             )
 
     def _check_share_of_rotation(self, held_blocks: int) -> None:
-        """Allow a producer one key rotation per window, or it could evade its share of blocks by using new keys."""
+        """Refuse to rotate a producer's key that has had the role for fewer than `producer_window` blocks.
+
+        `held_blocks` is how long it has had it. With fresh keys, a producer could evade the limit on its
+        share of blocks. Networks without that limit allow any rotation.
+        """
         wanted = self.params.producer_window if self.params.producer_share else 0
         if held_blocks < wanted:
             raise RuleViolation(

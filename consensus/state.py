@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 HASH_BYTES = 32
 OPEN_END = 2**64 - 1
-"""End height of a role's interval while the role has not been revoked."""
+"""The end height that is stored for a role that a key still has, meaning "not revoked"."""
 
 MAX_ENTRY_BYTES = 65_536
 MAX_INTERVALS = 1_024
@@ -45,13 +45,13 @@ TREES: Mapping[Bucket, Bucket] = MappingProxyType(
         Bucket.STAGES: Bucket.STAGES_TREE,
     }
 )
-"""Maps each key-value bucket of the state to the bucket that stores its sparse Merkle tree."""
+"""Maps each key-value table (bucket) of the chain state to the table that stores its sparse Merkle tree."""
 
 SUB_ROOTS = ("parameters", "roles", "sequences", "stages", "history", "index")
 """Names of the six sub-roots that are hashed into the state root, in leaf order."""
 
 EMPTY_INDEX_ROOT = record_runs.EMPTY_ROOT
-"""The ``index`` sub-root when there are no records, and always under protocol version 1."""
+"""Root of the index of registered pixel hashes when it is empty, as it always is under protocol version 1."""
 
 _ROLE, _ADMINS, _PROPOSAL, _REVOCATION = b"r", b"a", b"p", b"s"
 _ENDORSEMENT, _CHECKPOINT, _PARAMS, _UPGRADE, _SCHEDULE = b"e", b"c", b"n", b"u", b"v"
@@ -60,10 +60,10 @@ _SEQUENCE_BYTES = 8
 _WITHDRAWN, _ATTESTED = b"w", b"t"
 
 CHECKPOINT_KEY = _CHECKPOINT
-"""Key of the highest checkpoint in bucket PARAMETERS. The value is its height (big-endian u64) and block hash."""
+"""State key of the highest checkpoint, in table PARAMETERS. Its value is the height (big-endian u64) and block hash."""
 
 ADMINISTRATORS_KEY = _ADMINS
-"""Key of the administrators in bucket ROLES. The value is their sorted keys, then a quorum byte if it changed."""
+"""State key, in table ROLES, of the administrators' sorted keys. A quorum byte follows them if it was ever changed."""
 
 ENDORSEMENTS_PREFIX = _ENDORSEMENT
 """Common prefix of the state keys that store checkpoint votes; see :func:`endorsement_key`."""
@@ -76,9 +76,9 @@ class RoleEntry:
     intervals: tuple[tuple[int, int], ...]
     """Half-open height intervals [from, until) in which the role was held, ascending."""
     encryption_key: bytes | None = None
-    """X25519 key of a viewer."""
+    """For the viewer role, the X25519 public key to which the keys of private batches are encrypted."""
     suspect_since: int | None = None
-    """Height from which the key's statements are disputed."""
+    """Height from which the key counts as compromised and its statements as disputed. None if it is not disputed."""
 
     def holds_at(self, height: int) -> bool:
         """Return whether the key has this role at block ``height``."""
@@ -149,11 +149,11 @@ class ProposalEntry:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageEntry:
-    """The state entry of a stage or an image batch, which later statements can refer to."""
+    """The state entry of a provenance stage (such as training) or an image batch, which later statements can refer to."""
 
     kind: Kind
     stage_type: int
-    """A StageType, or 0 for a batch."""
+    """The `StageType` number of a provenance stage, or 0 if this entry is for an image batch."""
     height: int
     author: bytes
     retracted_height: int = 0
@@ -179,12 +179,12 @@ class StageEntry:
 
 
 def role_key(role: Role, key: bytes) -> bytes:
-    """Key of a role entry in bucket ROLES."""
+    """Return the state key, in table ROLES, of the history of when the public key `key` had `role`."""
     return _ROLE + bytes([role]) + key
 
 
 def proposal_key(proposal: bytes) -> bytes:
-    """Key of a proposal entry in bucket ROLES."""
+    """Return the state key, in table ROLES, of the role proposal with the statement id `proposal`."""
     return _PROPOSAL + proposal
 
 
@@ -194,22 +194,22 @@ def read_administrators(value: bytes) -> tuple[bytes, int | None]:
 
 
 def endorsement_key(height: int, block_hash: bytes) -> bytes:
-    """Return the key in bucket PARAMETERS that lists the administrators who voted to checkpoint a block, in order."""
+    """Return the state key, in table PARAMETERS, of the list of administrators who voted to checkpoint a block."""
     return _ENDORSEMENT + height.to_bytes(8, "big") + block_hash
 
 
 def withdrawn_key(batch: bytes, record: int) -> bytes:
-    """Return the key in bucket STAGES that counts (u32) the authors who withdrew one record of a batch."""
+    """Return the state key, in table STAGES, of the number (u32) of authors who withdrew image `record` of a batch."""
     return _WITHDRAWN + batch + record.to_bytes(4, "big")
 
 
 def attested_key(batch: bytes, record: int, pixel_hash: bytes) -> bytes:
-    """Return the key in bucket STAGES that counts (u32) the authors who attested a record with this pixel hash."""
+    """Return the state key, in table STAGES, of the number (u32) of authors who attested an image with these pixels."""
     return _ATTESTED + batch + record.to_bytes(4, "big") + pixel_hash
 
 
 def tree_key(key: bytes) -> bytes:
-    """Path of an entry in its sparse Merkle tree: SHA-256 of the entry's key."""
+    """Return the position of a state key in the sparse Merkle tree over its table: the SHA-256 of `key`."""
     return sha256(key)
 
 
@@ -244,7 +244,7 @@ class StateView:
         return read_administrators(self._reader.get(Bucket.ROLES, _ADMINS) or b"")[1]
 
     def proposal(self, proposal: bytes) -> ProposalEntry | None:
-        """Return a role proposal by statement id."""
+        """Return the role proposal with this statement id, or None if there is none."""
         value = self._reader.get(Bucket.ROLES, proposal_key(proposal))
         return None if value is None else ProposalEntry.decode(value)
 
@@ -264,12 +264,12 @@ class StateView:
         return AuthorDay.decode(value) if value else None
 
     def stage(self, statement: bytes) -> StageEntry | None:
-        """Return a stage or batch by statement id."""
+        """Return the state entry of the provenance stage or image batch with this statement id, or None if unknown."""
         value = self._reader.get(Bucket.STAGES, statement)
         return None if value is None else StageEntry.decode(value)
 
     def checkpoint(self) -> tuple[int, bytes] | None:
-        """Return the highest checkpoint that reached the quorum, as (height, block hash)."""
+        """Return (height, block hash) of the highest block that the administrators made final, or None if none is."""
         value = self._reader.get(Bucket.PARAMETERS, _CHECKPOINT)
         return None if value is None else (int.from_bytes(value[:8], "big"), value[8:])
 
@@ -284,12 +284,15 @@ class StateView:
         return Schedule() if value is None else Schedule.decode(value)
 
     def upgrade_endorsers(self, decisions: int, version: int, height: int) -> tuple[bytes, ...]:
-        """Return the administrators who voted for ``version`` at ``height`` in voting round ``decisions``."""
+        """Return the administrators who voted to activate protocol ``version`` at block ``height``.
+
+        ``decisions`` identifies the voting round: it is the number of upgrade decisions made before it.
+        """
         value = self._reader.get(Bucket.PARAMETERS, upgrade_key(decisions, version, height)) or b""
         return tuple(value[start : start + HASH_BYTES] for start in range(0, len(value), HASH_BYTES))
 
     def history_size(self) -> int:
-        """Return the number of block hashes in the history tree."""
+        """Return the number of block hashes in the history tree, the Merkle tree over all earlier blocks."""
         value = self._reader.get(Bucket.META_STATE, _HISTORY_SIZE)
         return 0 if value is None else int.from_bytes(value, "big")
 
@@ -315,12 +318,12 @@ class FixedView(StateView):
 
 
 def upgrade_prefix(decisions: int) -> bytes:
-    """Return the key prefix in bucket PARAMETERS of the upgrade votes in voting round ``decisions``."""
+    """Return the prefix of the state keys of all protocol upgrade votes cast after ``decisions`` earlier decisions."""
     return _UPGRADE + decisions.to_bytes(4, "big")
 
 
 def upgrade_key(decisions: int, version: int, height: int) -> bytes:
-    """Return the key in bucket PARAMETERS that lists the voters for activating ``version`` at ``height``."""
+    """Return the state key of the votes for protocol ``version`` at ``height``, after ``decisions`` earlier decisions."""
     return upgrade_prefix(decisions) + version.to_bytes(4, "big") + height.to_bytes(8, "big")
 
 
@@ -339,7 +342,7 @@ class State(StateView):
         self._put(Bucket.ROLES, role_key(role, key), entry.encode())
 
     def open_role(self, role: Role, key: bytes, height: int, encryption_key: bytes | None) -> None:
-        """Grant a role from ``height`` on. If the key already has the role, its interval is unchanged."""
+        """Grant `role` to `key` from block `height` on. If the key already has it, only `encryption_key` is updated."""
         entry = replace(self.role(role, key), encryption_key=encryption_key)
         if not entry.is_open:
             entry = replace(entry, intervals=(*entry.intervals, (height, OPEN_END)))
@@ -348,7 +351,10 @@ class State(StateView):
             self._put_administrators({*self.administrators(), key})
 
     def close_role(self, role: Role, key: bytes, height: int, suspect_since: int | None) -> None:
-        """Revoke a role from ``height`` on. If the key does not have the role, its intervals are unchanged."""
+        """Revoke `role` of `key` from block `height` on.
+
+        `suspect_since` is the height of the key's compromise, if any.
+        """
         entry = replace(self.role(role, key), suspect_since=suspect_since)
         if entry.is_open:
             start = entry.intervals[-1][0]
@@ -382,11 +388,11 @@ class State(StateView):
         self._put(Bucket.SEQUENCES, author, following.to_bytes(_SEQUENCE_BYTES, "big") + counted)
 
     def put_stage(self, statement: bytes, entry: StageEntry) -> None:
-        """Store a stage or batch under its statement id."""
+        """Store the state entry of a provenance stage or an image batch under its statement id."""
         self._put(Bucket.STAGES, statement, entry.encode())
 
     def count_author(self, key: bytes, author: bytes, height: int) -> None:
-        """Increment the counter under a :func:`withdrawn_key` or :func:`attested_key`, at most once per author."""
+        """Count `author` as having withdrawn or attested an image, at most once. `key` is the counter's state key."""
         if self._reader.get(Bucket.STAGES, key + author) is None:
             count = int.from_bytes(self._reader.get(Bucket.STAGES, key) or b"", "big")
             self._put(Bucket.STAGES, key, (count + 1).to_bytes(4, "big"))
@@ -415,13 +421,13 @@ class State(StateView):
         self._put(Bucket.PARAMETERS, _PARAMS, network_id)
 
     def append_history(self, block_hash: bytes) -> None:
-        """Add the parent's hash to the Merkle mountain range over all ancestors."""
+        """Append `block_hash`, the hash of the parent block, to the Merkle tree over all earlier blocks."""
         size = self.history_size()
         history.append(self.overlay.bucket(Bucket.HISTORY), size, merkle.leaf_hash(block_hash))
         self.overlay.put(Bucket.META_STATE, _HISTORY_SIZE, (size + 1).to_bytes(8, "big"))
 
     def root(self) -> bytes:
-        """Bring the trees up to date and return the state root (O(changes * log entries))."""
+        """Update the state's Merkle trees with this block's changes, and return the state root."""
         touched: dict[Bucket, dict[bytes, bytes | None]] = {bucket: {} for bucket in TREES}
         for bucket, key, value in self.overlay.changed():
             if bucket in touched:
@@ -431,7 +437,7 @@ class State(StateView):
 
 
 class _BucketReader:
-    """A read-only view of one bucket, with the `Nodes` interface that the Merkle tree functions take."""
+    """A read-only view of one table of the chain state, with the `Nodes` interface that Merkle tree functions take."""
 
     def __init__(self, reader: StateReader, bucket: Bucket) -> None:
         self._reader = reader
@@ -448,18 +454,18 @@ class _BucketReader:
 
 
 def record_index(reader: StateReader) -> record_runs.RunStack:
-    """Return the record index that a state commits to. It is empty under protocol version 1."""
+    """Return a chain state's index of registered pixel hashes. It is empty under protocol version 1."""
     return record_runs.RunStack(_BucketReader(reader, Bucket.RECORD_INDEX))
 
 
 def sub_roots(reader: StateReader) -> tuple[bytes, ...]:
-    """Return the six sub-roots of a state, in the order of :data:`SUB_ROOTS`."""
+    """Return the six Merkle roots that are hashed into the state root, in the order of :data:`SUB_ROOTS`."""
     mapped = [sparse.root(_BucketReader(reader, tree)) for tree in TREES.values()]
     return (*mapped, *_list_roots(reader))
 
 
 def _list_roots(reader: StateReader) -> tuple[bytes, bytes]:
-    """Return the roots of the history tree (block hashes) and of the record index."""
+    """Return the Merkle roots over all earlier block hashes and over all registered pixel hashes."""
     size = StateView(reader).history_size()
     return history.root(_BucketReader(reader, Bucket.HISTORY), size), record_index(reader).root()
 
@@ -471,17 +477,17 @@ def sub_root_leaf(name: str, root: bytes) -> bytes:
 
 
 def state_root(roots: tuple[bytes, ...]) -> bytes:
-    """Return the RFC 6962 root over the named sub-roots."""
+    """Return the state root: the RFC 6962 Merkle root over `roots`, each labelled with its name from `SUB_ROOTS`."""
     return merkle.root([sub_root_leaf(name, root) for name, root in zip(SUB_ROOTS, roots, strict=True)])
 
 
 def prove_entry(reader: StateReader, bucket: Bucket, key: bytes) -> sparse.SparseProof:
-    """Return a proof, against ``bucket``'s sub-root, of the value stored under ``key`` or of its absence."""
+    """Return a Merkle proof of the value under ``key`` in the state table ``bucket``, or that there is none."""
     return sparse.prove(_BucketReader(reader, TREES[bucket]), tree_key(key))
 
 
 def prove_history(reader: StateReader, height: int) -> tuple[bytes, ...]:
-    """Return the inclusion proof of the block hash at ``height``, against the history sub-root."""
+    """Return the Merkle proof that the block at ``height`` is among the earlier blocks that a state commits to."""
     size = StateView(reader).history_size()
     if not 0 <= height < size:
         raise DecodeError("height", expected=f"0 to {size - 1}", got=str(height))

@@ -56,7 +56,10 @@ def seed_commitment(seed: bytes) -> bytes:
 
 
 def group_id(records_roots: Iterable[bytes]) -> bytes:
-    """Return the id shared by all parts of a split batch: a hash of the parts' records roots, in order."""
+    """Return the id shared by the statements over which one large batch is split.
+
+    It is a hash of `records_roots`, the Merkle roots of each statement's image records, in order.
+    """
     return tagged_hash(GROUP_TAG, *records_roots)
 
 
@@ -67,7 +70,7 @@ class BatchHeader:
     record_count: int
     """Number of images in the batch (u32), at least 1."""
     records_root: bytes
-    """RFC 6962 root over the 70-byte records."""
+    """Merkle root (RFC 6962) over the batch's image records, which have 70 bytes each."""
     perceptual_root: bytes
     """RFC 6962 root over the records' perceptual hashes, or zeros if the batch has none."""
     width: int
@@ -77,23 +80,23 @@ class BatchHeader:
     public: bool
     """Whether the payload may disclose the seed and the perceptual hashes."""
     model: bytes
-    """Statement id of the ``training`` stage; zeros when not stated."""
+    """Id of the statement that records the training of the images' model, or zeros if it is not stated."""
     clustering: bytes
-    """Statement id of the ``clustering`` stage; zeros when not clustered."""
+    """Id of the statement that records how the images were clustered, or zeros if they were not."""
     filter: bytes
-    """Statement id of the ``filter`` stage; zeros if no release filter was applied."""
+    """Id of the statement that records how the images were filtered before release, or zeros if they were not."""
     seed_commitment: bytes
     """Hash of the batch seed (:func:`seed_commitment`); zeros if the images were not generated from a seed."""
     micro_batch: int
     """Number of images generated per forward pass (u32); 0 when not stated."""
     manifest_hash: bytes
-    """SHA-256 of the manifest (object names, sizes, media types); zeros for none."""
+    """SHA-256 of the batch's manifest, which lists its files' names, sizes and media types. Zeros if it has none."""
     group: bytes
     """Id shared by all parts of a batch that was split over several statements; see :func:`group_id`."""
     part_index: int
-    """Zero-based position of this part in a split batch (u32)."""
+    """Zero-based position (u32) of this statement among those over which one large batch is split."""
     part_count: int
-    """Number of parts into which the batch was split (u32), at least 1."""
+    """Number of statements (u32) over which the batch is split, or 1 if it is not split."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -216,7 +219,7 @@ class Statement:
     """Size of the encoded statement."""
 
     def __post_init__(self) -> None:
-        """Decode the header and compute ``id``, ``leaf`` and size; raises DecodeError."""
+        """Decode the statement's header, and compute its hashes and size. Raises DecodeError if it is malformed."""
         as_bytes(self.signature, "signature", size=SIGNATURE_BYTES)
         object.__setattr__(self, "header", StatementHeader.decode(self.header_bytes))
         object.__setattr__(self, "id", sha256(self.header_bytes))

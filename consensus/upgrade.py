@@ -73,7 +73,10 @@ class Schedule:
     activation_height: int = 0
 
     def version_at(self, height: int) -> int:
-        """Return the protocol version that block ``height`` must have. Valid only after the last upgrade decision."""
+        """Return the protocol version that block ``height`` must have.
+
+        The answer is correct only for blocks after the one in which this schedule was decided.
+        """
         return self.following if height >= self.activation_height else self.version
 
     def pending_at(self, height: int) -> tuple[int, int] | None:
@@ -81,7 +84,7 @@ class Schedule:
         return (self.following, self.activation_height) if self.activation_height > height else None
 
     def decided(self, height: int, version: int, activation_height: int) -> Schedule:
-        """Return the schedule after a quorum's decision in block ``height``.
+        """Return the schedule after a decision in block ``height`` to activate ``version`` at ``activation_height``.
 
         Deciding on the version already in force cancels the scheduled upgrade.
         """

@@ -122,11 +122,12 @@ def check_header(
 
 
 def earliest_time(context: HeaderContext, params: Params, *, producer: bytes, version: int) -> int | None:
-    """Return the earliest timestamp at which ``producer``'s share of blocks allows it another, or None for never.
+    """Return the earliest timestamp that the limit on one producer's share of blocks allows ``producer`` next.
 
-    Since version 2, a producer that has used up its share may still mine once no block has appeared for the
-    expected duration of a whole window. ``future_limit_ms`` is added, or a post-dated header could skip the
-    wait.
+    Return 0 if the producer is below the limit. At the limit, return None under protocol version 1, where it
+    must wait for other producers' blocks. Since version 2, it may mine once no block has appeared for the
+    expected duration of ``producer_window`` blocks. ``future_limit_ms`` is added, or a post-dated header
+    could skip the wait.
     """
     if not params.producer_share or context.recent_producers.count(producer) < params.producer_share:
         return 0
@@ -217,11 +218,11 @@ class Verified(Protocol):
     """A cache of statements that were already verified, keyed by the hash of header and signature. A dict will do."""
 
     def __contains__(self, leaf: object, /) -> bool:
-        """Return whether the signature of the statement with this hash has been verified."""
+        """Return whether a statement's signature was already verified. `leaf` is the hash of its header and signature."""
         ...
 
     def get(self, leaf: bytes, /) -> Checked | None:
-        """Return the cached result of :func:`check_statement`, or None if there is none."""
+        """Return the cached result of :func:`check_statement` for the statement with the hash `leaf`, or None."""
         ...
 
 

@@ -26,21 +26,24 @@ from ..record_runs import (
 )
 
 MAX_RUNS: Final = 16_384
-"""Most runs in a proof of absence. A chain has at most one for each 98,304 records, plus a few dozen."""
+"""Maximum number of runs (sorted lists of pixel hashes) in a proof that an image is not registered.
+
+A chain has at most one run for each 98,304 image records, plus a few dozen.
+"""
 
 _PATH_HASHES_MAX: Final = 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gap:
-    """The Merkle leaf of a sorted run that would contain a given pixel hash if it were registered."""
+    """The Merkle leaf in which a pixel hash would be if it were registered, in one sorted run (list) of hashes."""
 
     index: int
-    """Position of the leaf in its run."""
+    """Position of this Merkle leaf among the leaves of its run, a sorted list of registered pixel hashes."""
     leaf: bytes
-    """The pixel hashes in the leaf, concatenated."""
+    """The contents of a Merkle leaf: consecutive registered pixel hashes, sorted and concatenated."""
     path: tuple[bytes, ...]
-    """Inclusion proof of the leaf against the run's root."""
+    """Merkle proof that `leaf` belongs to its run, a sorted list of registered pixel hashes."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -64,9 +67,9 @@ class AbsenceProof:
     """A proof that no record on a chain has a given pixel hash."""
 
     runs: tuple[RootedRun, ...]
-    """All sorted runs of the record index, oldest first."""
+    """Descriptions and Merkle roots of all sorted lists (runs) of registered pixel hashes, oldest first."""
     gaps: tuple[Gap, ...]
-    """For each run, the leaf in which the pixel hash would be."""
+    """For each sorted list of hashes in `runs`, the Merkle leaf in which the absent pixel hash would be."""
 
     @property
     def records(self) -> int:
@@ -117,7 +120,10 @@ def _check_gap(rooted: RootedRun, gap: Gap, pixel_hash: bytes) -> None:
 
 
 def find_gap(hashes: bytes, pixel_hash: bytes) -> Gap | None:
-    """Return the leaf in which `pixel_hash` would be, or None if it is present. `hashes` is a sorted, joined run."""
+    """Return the Merkle leaf in which `pixel_hash` would be, or None if it is among `hashes`.
+
+    `hashes` consists of registered pixel hashes, sorted and concatenated.
+    """
     rows = range(0, len(hashes), HASH_BYTES)
     above = bisect_left(rows, pixel_hash, key=lambda at: hashes[at : at + HASH_BYTES])
     if hashes[above * HASH_BYTES : (above + 1) * HASH_BYTES] == pixel_hash:

@@ -24,7 +24,7 @@ VERSION: Final = 1
 """Version of the file format, u16 big-endian after the magic bytes."""
 
 MAX_FILE_BYTES: Final = 24 * 2**20
-"""Size limit of a proof of absence. A file with every part at its own limit still fits."""
+"""Size limit of a file that proves an image is not registered. It allows every field to have its maximum size."""
 
 _PREFIX: Final = MAGIC + VERSION.to_bytes(2, "big")
 
@@ -38,9 +38,9 @@ class AbsenceFile:
     anchor: SealedHeader
     """Header of the block up to which the pixel hash is not registered."""
     sub_roots: tuple[bytes, ...]
-    """The six sub-roots that make up the state root of the `anchor` block."""
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the `anchor` block's state root."""
     genesis_path: tuple[bytes, ...]
-    """Inclusion proof of block 0 in the history tree of the `anchor` block."""
+    """Merkle proof that block 0 is an ancestor of the `anchor` block."""
     anchor_role: EntryProof
     """Proof that the key that signed the `anchor` block had the producer role."""
     pixel_hash: bytes
@@ -49,7 +49,7 @@ class AbsenceFile:
     """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
 
     def encode(self) -> bytes:
-        """Return the file: magic, version, canonical MessagePack."""
+        """Return the contents of the proof-of-absence file: magic bytes, format version and canonical MessagePack."""
         values = [
             self.genesis,
             self.anchor.encode(),

@@ -32,14 +32,17 @@ from ..validation import check_seal
 from .state_proof import EntryProof, check_entry, check_sub_roots, read_sub_roots
 
 MAX_LINKS: Final = 32
-"""Most checkpoints in one proof. One is enough as long as a quorum of the original administrators still signs."""
+"""Maximum number of checkpoints in one proof. One suffices while a quorum of the first administrators still signs."""
 
 MAX_VOTES: Final = 64
 MAX_KEYS: Final = 256
-"""Most administrators that a checkpoint link can list. A network with more cannot provide checkpoint chains."""
+"""Maximum number of administrators that one step of a checkpoint chain can list.
+
+A network with more administrators cannot provide checkpoint chains.
+"""
 
 MAX_LINK_BYTES: Final = 32_768
-"""Size limit of an encoded checkpoint link. A link with every part at its own limit still fits."""
+"""Size limit of one encoded step of a checkpoint chain. It allows every field to have its maximum size."""
 
 _MAX_VOTE_HEADER_BYTES: Final = 128
 
@@ -85,14 +88,18 @@ class Link:
 
     sealed: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The six sub-roots that make up the block's state root."""
+    """The six Merkle roots (of roles, block hashes and so on) that make up the checkpointed block's state root."""
     administrators: EntryProof
     """Proof of the list of administrators in the block's state."""
     votes: tuple[Statement, ...]
     """The administrators' checkpoint statements for the block, sorted by author."""
 
     def encode(self) -> bytes:
-        """Return canonical MessagePack. The votes' payloads are omitted, since they can be rebuilt from the block."""
+        """Encode this step of a checkpoint chain as canonical MessagePack.
+
+        The payloads of the administrators' votes are omitted, since they can be rebuilt from the block's
+        header.
+        """
         votes = [[vote.header_bytes, vote.signature] for vote in self.votes]
         return pack([self.sealed.encode(), b"".join(self.sub_roots), self.administrators.values(), votes])
 
@@ -111,12 +118,18 @@ class Link:
 
     @property
     def administrators_after(self) -> frozenset[bytes]:
-        """The administrators' keys that this link claims, unverified until `check` passes. May raise DecodeError."""
+        """The administrators' public keys after the checkpointed block.
+
+        They are unverified until `check` passes. Raises DecodeError if the list is malformed.
+        """
         return self.board_after.keys
 
     @property
     def board_after(self) -> Board:
-        """The administrators and quorum that this link claims, unverified until `check` passes. May raise DecodeError."""
+        """The administrators and their quorum after the checkpointed block.
+
+        They are unverified until `check` passes. Raises DecodeError if the list is malformed.
+        """
         return Board.decode(self.administrators.value or b"")
 
     def check(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
@@ -134,7 +147,11 @@ class Link:
         check_entry(self.sub_roots, Bucket.ROLES, ADMINISTRATORS_KEY, self.administrators)
 
     def _check_votes(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None) -> None:
-        """Require every vote to be valid, not just a quorum, so that no byte of the link can be altered unnoticed."""
+        """Raise ProofError unless a quorum of the `known` administrators voted for this checkpoint.
+
+        Every vote must be valid, even beyond the quorum, so that no byte of the proof can be altered
+        unnoticed.
+        """
         what = f"vote for block {self.sealed.height}"
         wanted = sha256(Checkpoint(height=self.sealed.height, block_hash=self.sealed.hash).encode())
         for vote in self.votes:
@@ -149,7 +166,11 @@ class Link:
         self.check_quorum(genesis, known, quorum)
 
     def check_quorum(self, genesis: Genesis, known: frozenset[bytes], quorum: int | None = None) -> None:
-        """Raise ProofError unless the voters include a quorum of the ``known`` administrators."""
+        """Raise ProofError unless enough of the ``known`` administrators voted for this checkpoint.
+
+        ``quorum`` is the number of votes needed, and defaults to that of the genesis. Signatures are not
+        checked.
+        """
         count, needed = len(known & {vote.author for vote in self.votes}), quorum or genesis.params.quorum
         if count < needed:
             raise ProofError(
@@ -207,7 +228,7 @@ class SeenLink:
 
     @classmethod
     def of(cls, genesis: Genesis, link: Link) -> Self:
-        """Summarise a checkpoint link that :func:`check_links` has accepted."""
+        """Return what an auditor stores about a verified checkpoint. :func:`check_links` must have accepted `link`."""
         after = link.board_after
         return cls(
             network_id=genesis.network_id,
@@ -224,7 +245,9 @@ class SeenLink:
         return Board(keys=self.administrators, quorum=self.quorum)
 
     def accept(self, genesis: Genesis, links: Sequence[Link]) -> Self:
-        """Return the newest trusted checkpoint after seeing a chain that :func:`check_links` has accepted.
+        """Return the newest trusted checkpoint: this one, or a later one from the checkpoint chain `links`.
+
+        :func:`check_links` must already have accepted `links`.
 
         Raises:
             ProofError: the chain is for another network, or has a different block at this checkpoint's

@@ -13,7 +13,10 @@ REPLACED_FACES_DETAIL: Final = ("content", REPLACED_FACES)
 
 
 def has_replaced_faces(model_details: Iterable[tuple[str, str]]) -> bool:
-    """Return whether a training stage's details declare its images to be photographs with replaced faces."""
+    """Return whether a model's images are declared to be photographs with replaced faces.
+
+    `model_details` are the (key, value) pairs of the statement that records the model's training.
+    """
     return REPLACED_FACES_DETAIL in model_details
 
 

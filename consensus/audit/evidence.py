@@ -28,30 +28,42 @@ from .state_proof import EntryProof, read_path, read_sub_roots
 
 MAGIC: Final = b"FCPROOF\x00"
 VERSION: Final = 3
-"""Newest version of the proof file format (big-endian u16). It adds the withdrawal and attestation counts."""
+"""Newest version of the proof file format (big-endian u16).
+
+It adds proofs of how many keys withdrew or attested the image.
+"""
 
 VERSION_WITHOUT_COUNTS: Final = 2
 """Proof file version used under protocol version 1, whose state has no withdrawal or attestation counts."""
 
 VERSION_WITHOUT_LINKS: Final = 1
-"""Proof file version used when there are neither counts nor checkpoints, so that older releases can read it."""
+"""Oldest version of the proof file format, which older releases can read.
+
+It is written when a proof has neither checkpoints nor counts of withdrawals and attestations.
+"""
 
 SUFFIX: Final = ".fcproof"
 
 MAX_STATEMENTS: Final = 32
-"""Most statements in a proof file besides the batch: its stages, withdrawals and attestations."""
+"""Maximum number of related statements (provenance stages, withdrawals, attestations) in one proof file.
+
+The statement that registers the image's batch does not count.
+"""
 
 MAX_BLOCKS: Final = MAX_STATEMENTS + 1
 MAX_STATEMENT_PAYLOAD_BYTES: Final = 131_072
-"""Size limit of a statement's payload in a proof file. The largest stage payload is about 73,000 bytes."""
+"""Size limit of a statement's payload in a proof file. The largest provenance stage takes about 73,000 bytes."""
 
 MAX_AUTHOR_ROLES: Final = 4
 MAX_LATER: Final = 16
 MAX_LATER_BYTES: Final = 2_048
-"""Size limit of a withdrawal that is newer than the proof's last block. The longest allowed reason fits."""
+"""Size limit of a withdrawal statement that is newer than every block in its proof file.
+
+A withdrawal with the longest allowed reason text fits.
+"""
 
 MAX_EVIDENCE_BYTES: Final = 8 * 2**20
-"""Size limit of a proof file. A file with every part at its own limit still fits."""
+"""Size limit of a proof file. It allows every field to have its maximum size."""
 
 _PREFIX_BYTES: Final = len(MAGIC) + 2
 _FIELDS: Final = {VERSION_WITHOUT_LINKS: 14, VERSION_WITHOUT_COUNTS: 16, VERSION: 17}
@@ -63,7 +75,7 @@ class BlockProof:
 
     sealed: SealedHeader
     path: tuple[bytes, ...]
-    """Inclusion proof in the anchor block's history tree. Empty if this block is the anchor itself."""
+    """Merkle proof that this block is an ancestor of the evidence's newest block. Empty for the newest block itself."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -86,15 +98,19 @@ class StatementProof:
     block: int
     """Index in :attr:`Evidence.blocks` of the block that contains the statement."""
     statement: Statement
-    """The statement. For the batch, the payload is left empty, since the image's record has a proof of its own."""
+    """The statement whose inclusion is proven.
+
+    If it registers the image's batch, its payload is left empty, since the image's record has a proof of its
+    own.
+    """
     index: int
     """Position of the statement in the block's body."""
     count: int
     """Number of statements in the block's body."""
     byte_count: int
-    """Bytes of all statements in the body; part of the body root."""
+    """Total size in bytes of all statements in the block. It is needed to recompute the block's body root."""
     tree_root: bytes
-    """RFC 6962 root over the leaves of the body."""
+    """Merkle root (RFC 6962) over the hashes of all statements in the block."""
     path: tuple[bytes, ...]
 
     def values(self) -> list[object]:
@@ -133,7 +149,7 @@ class StatementProof:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecordProof:
-    """One image record, with its inclusion proof against the batch's records root."""
+    """One image record, with the Merkle proof that it belongs to its batch."""
 
     record: bytes
     """The encoded image record (70 bytes)."""
@@ -161,7 +177,10 @@ class CheckpointProof:
 
     entry: EntryProof
     path: tuple[bytes, ...]
-    """Inclusion proof of the checkpointed block in the history tree. Empty if there is no checkpoint."""
+    """Merkle proof that the checkpointed block is an ancestor of the evidence's newest block.
+
+    Empty if there is no checkpoint.
+    """
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -181,7 +200,7 @@ class Counts:
     withdrawn: EntryProof
     """Proof of the number of keys that withdrew the image."""
     attested: EntryProof
-    """Proof of the number of keys that attested the image."""
+    """Proof of the number of keys that attested the image, that is, claimed to have generated the same pixels."""
 
     def values(self) -> list[object]:
         """Return the fields in wire order."""
@@ -206,9 +225,9 @@ class Evidence:
     """Encoded genesis, signatures included."""
     anchor: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The sub-roots that make up the `anchor` block's state root, in the order of ``SUB_ROOTS``."""
+    """The Merkle roots that are hashed into the state root of the evidence's newest block, in ``SUB_ROOTS`` order."""
     genesis_path: tuple[bytes, ...]
-    """Inclusion proof of block 0 in the history tree of the `anchor` block."""
+    """Merkle proof that block 0 is an ancestor of the evidence's newest block (`anchor`)."""
     anchor_role: EntryProof
     """Proof that the key that signed the `anchor` block had the producer role."""
     blocks: tuple[BlockProof, ...]
@@ -217,18 +236,22 @@ class Evidence:
     sealer_role: EntryProof
     """Proof that the key that signed the batch's block had the producer role."""
     author_roles: tuple[EntryProof, ...]
-    """Proofs of the batch author's entry for each role that may register images, in role order."""
+    """For each role that may register images, a proof of when the batch's author had it. Sorted by role number."""
     batch: StatementProof
     batch_entry: EntryProof
     """Proof of the batch's entry in the state, which gives its height, its author and whether it was withdrawn."""
     record: RecordProof
     statements: tuple[StatementProof, ...]
-    """Related statements, such as the stages that the batch builds on, withdrawals and attestations."""
+    """Statements related to the image, with inclusion proofs: provenance stages, withdrawals and attestations."""
     checkpoint: CheckpointProof
     links: tuple[Link, ...] = ()
     """The checkpoint chain from the genesis to the `anchor` block. Empty if that block has no checkpoint."""
     later: tuple[Statement, ...] = ()
-    """Withdrawals of the image, its batch or a stage that are newer than the `anchor` block. Requires `links`."""
+    """Withdrawals that are newer than the evidence's newest block (`anchor`).
+
+    Each concerns the image, its batch or one of its provenance stages. They are allowed only if the evidence
+    has a checkpoint chain (`links`).
+    """
     counts: Counts | None = None
     """Proofs of how many keys withdrew and attested the image. None under protocol version 1."""
 
@@ -239,7 +262,9 @@ class Evidence:
         return before + pack(self.record.values()) + after + counts
 
     def around_record(self) -> tuple[bytes, bytes]:
-        """Return the proof file's bytes before and after the record, excluding the counts at the end.
+        """Return the bytes of the proof file before and after the image's record.
+
+        The withdrawal and attestation counts at the end of the file are left out.
 
         Both parts are the same for all records of a batch that no statement mentions individually, so they
         can be reused.

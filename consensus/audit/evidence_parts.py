@@ -79,9 +79,10 @@ def check_paid(header: Header) -> None:
 def check_producer(
     sub_roots: tuple[bytes, ...], sealed: SealedHeader, role: EntryProof, what: str = "seal"
 ) -> None:
-    """Check against a later state's ``sub_roots`` that the block's signer had the producer role at that height.
+    """Raise ProofError unless the key that signed the header `sealed` had the producer role at that height.
 
-    Raises ProofError if not, and DecodeError if the role entry is malformed.
+    `role` proves the key's role history against `sub_roots`, the parts of a state root of the same chain.
+    `what` names the check in the error. Raises DecodeError if the role history is malformed.
     """
     producer, height = sealed.header.producer, sealed.height
     if not check_role_entry(sub_roots, SEALING_ROLE, producer, role).holds_at(height):
@@ -91,7 +92,10 @@ def check_producer(
 def check_linked(
     genesis: Genesis, links: Sequence[Link], anchor: SealedHeader, seen: SeenLink | None
 ) -> None:
-    """Check that the checkpoint chain, if any, ends at ``anchor`` and agrees with the checkpoint ``seen`` earlier.
+    """Verify the checkpoint chain ``links``, unless it is empty.
+
+    It must end at the block ``anchor``, and must not contradict ``seen``, a checkpoint that the auditor
+    verified earlier.
 
     Raises:
         ProofError, RuleViolation, DecodeError: a link is invalid or contradicts ``seen``.
@@ -109,7 +113,11 @@ def check_linked(
 
 
 def confirm(headers: LightClient, genesis: Genesis, anchor: SealedHeader) -> int:
-    """Return the confirmations of ``anchor`` on a light client's best chain. Raises ProofError if it is not on it."""
+    """Return the number of confirmations of block ``anchor`` on the best chain of the light client ``headers``.
+
+    Raises ProofError if the block is not on that chain, or the client follows another network than
+    ``genesis``.
+    """
     if headers.genesis.network_id != genesis.network_id:
         raise ProofError(
             "network of the headers", expected=genesis.network_id.hex(), got=headers.genesis.network_id.hex()

@@ -38,7 +38,11 @@ class JudgedAbsence:
     """The result of verifying a proof of absence against the auditor's trust anchors."""
 
     result: Result
-    """NOT_FOUND if the proof is valid and trusted, UNVOUCHED if it lacks a trust anchor, and otherwise FAILED."""
+    """The outcome of verifying a proof that an image is not registered.
+
+    It is NOT_FOUND for a valid proof that a trust anchor covers, UNVOUCHED for a valid proof without one, and
+    FAILED for an invalid proof.
+    """
     headline: str
     """The result as one sentence for the user."""
     verdict: Verdict
@@ -50,11 +54,14 @@ class JudgedAbsence:
     """Timestamp of the block up to which the pixels are not registered."""
     voucher: Voucher | None
     seen: SeenLink | None
-    """The newest trusted checkpoint, for the caller to store: the one from this proof, or the previous one."""
+    """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
 
 
 def judge_absence(file: AbsenceFile, own: Own, *, pixel_hash: bytes | None = None) -> JudgedAbsence:
-    """Verify a proof of absence, for ``pixel_hash`` if given. A bad proof gives FAILED, not an exception."""
+    """Verify a proof that an image is not registered, using the auditor's trust anchors `own`.
+
+    If ``pixel_hash`` is given, the proof must be about that hash. A bad proof gives FAILED, not an exception.
+    """
     anchor, seen = file.anchor, own.seen
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
     verdict = walk_layers(_AbsenceChecks(file, replace(own, headers=headers), pixel_hash), _LAYERS)
@@ -138,7 +145,10 @@ class _AbsenceChecks:
         )
 
     def check_index(self) -> Row:
-        """Check the record index proof. Under protocol version 1 the index is always empty and proves nothing."""
+        """Check that the pixel hash is absent from the chain's index of registered images.
+
+        This fails under protocol version 1, where the index is always empty and so proves nothing.
+        """
         version = self.anchor.header.version
         if not has_second_rules(version):
             raise ProofError("header version", expected="2 or later, which commits to records", got=version)

@@ -91,11 +91,11 @@ class JudgedClaim:
     """The image's provenance according to the evidence, or None if a check failed."""
     voucher: Voucher | None
     as_of_ms: int
-    """Timestamp of the newest block in the evidence. Of later events, the evidence can show only withdrawals."""
+    """Timestamp of the newest block in the evidence. The evidence shows no later events, except withdrawals."""
     reasons: tuple[Reason, ...]
     """Problems with this registration, such as a withdrawal or a disputed key."""
     seen: SeenLink | None
-    """The newest trusted checkpoint, for the caller to store: the one from this evidence, or the previous one."""
+    """The newest checkpoint that the auditor now trusts, for the caller to store. None if there is none yet."""
 
     @property
     def author(self) -> str:
@@ -121,13 +121,13 @@ class Judgement:
     claims: tuple[JudgedClaim, ...]
     """The result for each registration, in the order in which the evidence was given."""
     primary: JudgedClaim | None
-    """The registration to show to the user, or None if there are none.
+    """The registration to show to the user, or None if the image has none.
 
-    It is the one that decides the result or, if that is verified, preferably a verified one of this exact
-    file.
+    Normally this is the registration that decides the result. For a verified image, a verified registration
+    of this exact file is preferred.
     """
     search: Search | None = None
-    """The state of the node that was searched, if the image itself was not found there."""
+    """The status of the node that was asked for the image. Set only if that node did not find the image itself."""
 
 
 def judge(
@@ -222,7 +222,10 @@ def judge_copy(
 
 
 def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
-    """Return the result for an image that `search` did not find. `gaps` are reasons why it may have been missed."""
+    """Return the audit result for an image that a node did not find.
+
+    `search` describes that node, and `gaps` are reasons why it may have missed a registration.
+    """
     where = "this network" if search is None else search.where
     headline = f"not registered on {where}"
     if gaps:
@@ -239,7 +242,10 @@ def not_found(search: Search | None, gaps: tuple[Reason, ...]) -> Judgement:
 
 
 def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
-    """Audit one registration against the auditor's trust anchors. Bad evidence gives FAILED, not an error."""
+    """Audit one registration of the image with the hashes `subject`, using the auditor's trust anchors `own`.
+
+    Bad evidence gives the result FAILED, not an exception.
+    """
     anchor = evidence.anchor
     headers = own.headers if own.headers is not None and own.headers.at(anchor.height) is not None else None
     verdict = verify_evidence(
@@ -276,7 +282,11 @@ def judge_claim(evidence: Evidence, subject: Subject, own: Own) -> JudgedClaim:
 
 
 def voucher_of(evidence: Anchored, own: Own, headers: LightClient | None) -> Voucher | None:
-    """Return which trust anchor covers the newest block of already verified evidence, or None if none does."""
+    """Return the kind of trust anchor that covers the newest block of verified evidence, or None if none does.
+
+    `own` has the auditor's trust anchors. Pass `headers` only if the evidence was checked against that light
+    client.
+    """
     if own.block == evidence.anchor.hash:
         return Voucher.BLOCK
     if headers is not None:
@@ -297,9 +307,10 @@ def links_vouch(evidence: Anchored, own: Own) -> bool:
 
 
 def newest_link(evidence: Anchored, own: Own) -> SeenLink:
-    """Return the newest trusted checkpoint after this evidence, which must have a checkpoint chain.
+    """Return the newest checkpoint that the auditor can trust after seeing `evidence`.
 
-    Raises ProofError if that chain does not continue from the checkpoint that the auditor saw before.
+    The evidence must have a checkpoint chain. Raises ProofError if that chain does not continue from
+    `own.seen`, the checkpoint that the auditor verified before.
     """
     genesis = read_known_genesis(evidence.genesis)
     if own.seen is None:
@@ -326,7 +337,11 @@ def _no_anchor_reason(evidence: Evidence, own: Own) -> Reason:
 
 
 def _best_claims(claims: Sequence[JudgedClaim]) -> Sequence[JudgedClaim]:
-    """Return the best registrations, oldest first: those with a trust anchor, else the valid ones, else all."""
+    """Return an image's most trustworthy registrations, oldest first.
+
+    These are the ones with a trust anchor. If there are none, they are the ones with valid proofs, or failing
+    that, all of them.
+    """
     sound = [claim for claim in claims if claim.voucher is not None]
     found = sound or [claim for claim in claims if claim.result is Result.UNVOUCHED] or claims
     # Sort by the proven heights, because the order in which a node sent them cannot be trusted.

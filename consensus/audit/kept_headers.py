@@ -31,7 +31,7 @@ class KeptHeaders:
 
     network_id: bytes
     first_time_ms: int
-    """Timestamp of block 1, the anchor of the difficulty algorithm. That of block 0 if there is no block 1 yet."""
+    """Timestamp of block 1, from which difficulty is computed. If block 1 does not exist yet, that of block 0."""
     chainwork: int
     """Cumulative work from the light client's starting block to the header at which it resumes."""
     headers: tuple[Header, ...]

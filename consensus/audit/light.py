@@ -42,7 +42,7 @@ from .state_proof import (
 )
 
 MAX_PROVEN_HEADER_BYTES: Final = 81_920
-"""Size limit of a header with its role proof. The longest role entry and the longest sparse proof still fit."""
+"""Size limit of an encoded header together with the proof of its signer's role. The largest such proof fits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ class ProvenHeader:
 
     sealed: SealedHeader
     sub_roots: tuple[bytes, ...]
-    """The six sub-roots that make up the parent block's state root."""
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the parent block's state root."""
     role: EntryProof | None
     """Proof of the signer's producer role. None if it was sent earlier and the roles have not changed since."""
 
@@ -100,13 +100,16 @@ class TrustedStart:
 
     sealed: SealedHeader
     ancestors: tuple[Header, ...]
-    """The headers just before the trusted block, oldest first: `context_headers` minus one, or all if fewer exist."""
+    """The headers just before the trusted block, oldest first, which are needed to validate its successors.
+
+    There are `context_headers` minus one of them, or fewer near the start of the chain.
+    """
     sub_roots: tuple[bytes, ...]
-    """The six sub-roots that make up the trusted block's state root."""
+    """The six Merkle roots (of roles, block hashes and so on) that are hashed into the trusted block's state root."""
     first: Header
     """Header of block 1, the anchor from which the difficulty of all later blocks is computed."""
     first_path: tuple[bytes, ...]
-    """Inclusion proof of block 1 in the trusted block's history tree. Empty if the trusted block is block 1."""
+    """Merkle proof that block 1 is an ancestor of the trusted block. Empty if the trusted block is block 1."""
 
     def check(self, genesis: Genesis, trusted_hash: bytes) -> None:
         """Verify every field against ``trusted_hash``. Raises ProofError or RuleViolation on a mismatch."""
@@ -161,7 +164,7 @@ class LightClient:
         self.nodes: dict[bytes, LightNode] = {base.hash: base}
         self._active: list[LightNode] = [base]
         self._entries: dict[tuple[bytes, bytes], RoleEntry] = {}
-        """Cache of proven producer roles, keyed by (roles sub-root, public key)."""
+        """Cache of proven producer role histories, keyed by (Merkle root of all roles, producer's public key)."""
 
     @classmethod
     def from_genesis(
@@ -222,7 +225,10 @@ class LightClient:
         return client
 
     def keep(self, count: int) -> KeptHeaders:
-        """Return the last ``count`` headers of the best chain for saving, plus the ancestors needed as context."""
+        """Return the last ``count`` headers of the best chain, to be saved so that the client can resume.
+
+        The older headers that are needed to validate their successors are included too.
+        """
         first = max(self.base.height, self.tip.height - count + 1)
         base = self._active[first - self.base.height]
         below = itertools.islice(base.ancestors(), context_headers(self.genesis.params))
@@ -321,7 +327,10 @@ class LightClient:
     # Checking proofs against the best chain.
 
     def check_on_chain(self, header: Header) -> int:
-        """Return a header's confirmations. Raises ProofError if it is not on the best chain."""
+        """Return the number of blocks from `header` to the tip, counting both.
+
+        Raises ProofError if the header is not on the best chain.
+        """
         node = self.at(header.height)
         if node is None or node.hash != header.hash:
             raise ProofError(
@@ -339,6 +348,9 @@ class LightClient:
         return proof.check()
 
     def check_ancestor(self, proof: HeaderProof) -> None:
-        """Raise ProofError unless the proof puts an old header, even one before our start, on the best chain."""
+        """Raise ProofError unless `proof` shows that an old header is on the best chain.
+
+        That header may be older than the block at which this light client started.
+        """
         self.check_on_chain(proof.anchor.header)
         proof.check()

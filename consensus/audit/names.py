@@ -18,7 +18,7 @@ from ..payloads import RoleProposal
 
 NAME_CHARACTERS_MAX: Final = 64
 NAMED_ROLES: Final = PERMISSIONS[Kind.IMAGE_BATCH]
-"""Roles whose grant proposals can give the key a name."""
+"""Roles that may register images. A proposal that grants one of them can also give the key a display name."""
 
 _MARK, _END = "name: ", "; "
 _ALLOWED: Final = f"1 to {NAME_CHARACTERS_MAX} letters, digits, single spaces and any of -.,&'()+/, with at least one letter, and not resembling a key"
@@ -70,7 +70,10 @@ def _is_allowed(name: str) -> bool:
 
 
 def _skeletons(name: str) -> frozenset[str]:
-    """Return a name's lowercase and uppercase skeletons: lookalikes unified, accents and punctuation removed."""
+    """Return a lowercase and an uppercase form of `name`, for detecting names that look the same.
+
+    Accents and punctuation are removed, and characters that resemble a Latin letter are replaced by it.
+    """
     plain = "".join(letter for letter in unicodedata.normalize("NFKD", name) if letter.isalnum())
     small = plain.lower().translate(_LOWERCASE_LOOKALIKES).replace("rn", "m").replace("vv", "w")
     return frozenset({small, plain.upper().translate(_UPPERCASE_LOOKALIKES)})

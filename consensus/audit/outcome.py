@@ -83,7 +83,7 @@ class Registration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """The status of an image, a batch or a stage, as a node determines it from its own chain."""
+    """The revocation status of an image, a batch or a provenance stage, as a node reads it from its own chain."""
 
     result: Result
     severity: Severity
@@ -118,10 +118,12 @@ def result_of(reasons: Sequence[Reason]) -> Result:
 
 
 def deciding(registrations: Sequence[AnyClaim]) -> AnyClaim:
-    """Return the registration that decides the result: the oldest, passing over those of disputed keys.
+    """Return the registration that decides an image's audit result: the oldest whose key is not disputed.
 
-    Any submitter can register the same pixels again, so a later registration can neither withdraw an image nor undo
-    its withdrawal. A disputed key may have been a thief's, so its registration decides only if there is no other.
+    Any submitter can register the same pixels again, so a later registration can neither withdraw an image
+    nor undo
+    its withdrawal. A disputed key may have been a thief's, so its registration decides only if there is no
+    other.
     """
     return next((item for item in registrations if not _is_disputed(item)), registrations[0])
 
@@ -132,7 +134,11 @@ def common_result(registrations: Sequence[Claim]) -> Result:
 
 
 def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ...]:
-    """Return the problems of `primary`, most severe first, followed by notes on registrations that disagree."""
+    """Return all problems to report for an image, given its registrations and the deciding one, `primary`.
+
+    The problems of `primary` come first, most severe first. Notes on registrations that disagree with it
+    follow.
+    """
     own = sorted(primary.reasons, key=lambda reason: -reason.severity)
     is_valid = result_of(primary.reasons) is Result.VERIFIED
     others = []
@@ -155,7 +161,11 @@ def gathered(registrations: Sequence[Claim], primary: Claim) -> tuple[Reason, ..
 
 
 def objections(reasons: Sequence[Reason]) -> str:
-    """Return the problems to put in a headline: the most severe one, and every registration that disagrees."""
+    """Return the text that lists an image's problems in the one-sentence audit result.
+
+    It has the first (most severe) of `reasons`, and each note that another registration of the image
+    disagrees.
+    """
     others = [reason for reason in reasons[1:] if reason.cause is Cause.OTHER_REGISTRATION]
     shown = (*reasons[:1], *others)
     return "; ".join(reason.text for reason in shown if reason.cause is not Cause.UNVOUCHED)

@@ -9,14 +9,17 @@ from collections.abc import Mapping
 from typing import Final
 
 DRAWS: Final = "dp_draws"
-"""Key of the stage detail that says how random flips, shifts and labels were drawn for the training images."""
+"""Key, in a training statement's details, that says how random flips, shifts and labels were drawn for images."""
 
 PER_RECORD: Final = "per record"
 BY_POSITION: Final = "by position in the batch"
-"""The drawing method of releases 7d22a30 and a9bab1c, which breaks the ε bound. Their stages omit `DRAWS`."""
+"""How releases 7d22a30 and a9bab1c drew random flips, shifts and labels for the training images.
+
+This method breaks the differential privacy bound ε. Statements from those releases omit the `DRAWS` detail.
+"""
 
 NOT_COVERED: Final = "dp_not_covered"
-"""Key of the stage detail that lists what the differential privacy guarantee does not cover."""
+"""Key, in a provenance stage's details, that lists what the differential privacy guarantee does not cover."""
 
 PUBLIC_DATA: Final = "the public data behind the starting generator and the feature network"
 PRIVATE_CHOICES: Final = "choices made by looking at private results"
@@ -28,5 +31,8 @@ NOT_ESTABLISHED: Final = (
 
 
 def epsilon_warning(details: Mapping[str, str]) -> str | None:
-    """Return a warning if the ε in a stage's details is unreliable, or None if it is sound or not stated."""
+    """Return a warning if the differential privacy ε in a provenance stage's `details` is unreliable.
+
+    Return None if the details state no ε, or declare the training method for which it is valid.
+    """
     return NOT_ESTABLISHED if "dp_epsilon" in details and details.get(DRAWS) != PER_RECORD else None

@@ -29,7 +29,7 @@ FILE_VERSION: Final = 1
 """Version of the role proof and headers file formats, a big-endian u16 after the magic bytes."""
 
 MAX_ROLE_FILE_BYTES: Final = 160 * 1024
-"""Size limit of a role proof file. The longest genesis and the longest role proof together still fit."""
+"""Size limit of a file that proves a key's role. The largest genesis and the largest proof fit in it together."""
 
 _PREFIX_BYTES: Final = 10
 _LENGTH_BYTES: Final = 4

@@ -56,7 +56,10 @@ from .state_proof import (
 )
 
 RETRACTIONS_TOLD: Final = 4
-"""Most withdrawals of one target that a proof must include, each by a different author or administrator."""
+"""Maximum number of withdrawals of one image, batch or provenance stage that a proof must include.
+
+Each must be signed by a different key.
+"""
 
 
 class Status(StrEnum):
@@ -77,7 +80,7 @@ class Layer:
     name: str
     status: Status
     detail: str
-    """A description of what was verified or, after a failure, of the expected and the actual value."""
+    """A description of what the check verified. If it failed, this gives the expected and the actual value."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,7 +137,10 @@ _Checks = TypeVar("_Checks")
 
 
 def walk_layers(walk: _Checks, checks: Sequence[tuple[str, Callable[[_Checks], Row]]]) -> Verdict:
-    """Run the named checks in order. After one returns FAILED or raises ConsensusError, skip the rest."""
+    """Call each function of the (name, function) pairs `checks` with `walk`, and return their outcomes.
+
+    Once a check returns FAILED or raises ConsensusError, the remaining ones are reported as skipped.
+    """
     layers = []
     failed = False
     for name, check in checks:
@@ -333,7 +339,7 @@ class _EvidenceChecks:
         return height, block_hash
 
     def check_provenance(self) -> Row:
-        """Check that the batch's stages and all other related statements are signed and on the same chain."""
+        """Check that the batch's provenance stages and other related statements are signed and on the same chain."""
         network_id = self.genesis.network_id
         for proof in self.evidence.statements:
             if proof.block >= len(self.evidence.blocks):
@@ -353,7 +359,10 @@ class _EvidenceChecks:
         return Status.PASSED, f"related statements: {len(known)}"
 
     def _check_counts(self) -> None:
-        """Compare the withdrawals shown with the chain's count, so that none can be hidden (since version 2)."""
+        """Check that the evidence hides no withdrawal of the image, by comparing it with the count in the chain state.
+
+        That count exists since protocol version 2.
+        """
         counts, version = self.evidence.counts, self.evidence.anchor.header.version
         is_counted = has_second_rules(version)
         if is_counted != (counts is not None):
@@ -385,7 +394,10 @@ class _EvidenceChecks:
         check_count(roots, attested_key(batch, index, self.record().pixel_hash), counts.attested)
 
     def _check_later(self) -> None:
-        """Check withdrawals newer than the proof's last block: the author or an administrator must have signed them."""
+        """Check the withdrawals that are newer than the proof's last block.
+
+        Each must be signed by an administrator or by the author of the statement that it withdraws.
+        """
         batch, links = self.evidence.batch.statement, self.evidence.links
         authors = {proof.statement.id: proof.statement.author for proof in self.evidence.statements}
         authors[batch.id] = batch.author
@@ -410,7 +422,10 @@ class _EvidenceChecks:
                 )
 
     def _entry(self, bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-        """Verify a state proof against the evidence's newest block, and return the value under ``key``."""
+        """Return the value under ``key`` in the table ``bucket`` of the chain state, or None if it is absent.
+
+        ``proof`` is verified against the state root of the evidence's newest block.
+        """
         return check_entry(self.evidence.sub_roots, bucket, key, proof)
 
     def _role(self, role: Role, key: bytes, proof: EntryProof) -> RoleEntry:

@@ -24,18 +24,18 @@ from .evidence_parts import read_checkpoint
 from .names import name_in
 
 MEASUREMENTS: Final = frozenset({StageType.PRIVACY, StageType.EVALUATION})
-"""Stage types that measure a model. They refer to the model's stage, but no batch refers to them."""
+"""Types of provenance stage that measure a trained model. They refer to its training; no batch refers to them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageFact:
-    """One step of the producer's pipeline, as its author stated it."""
+    """One step in making an image, such as training or filtering, as its author recorded it on the chain."""
 
     id: bytes
     author: bytes
     stage: Stage
     retractions: tuple[tuple[bytes, str], ...]
-    """(author, reason) of withdrawals of this stage."""
+    """The (author's key, reason) pair of each withdrawal of this provenance stage."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -47,16 +47,16 @@ class Story:
     record: Record
     record_index: int
     batch: bytes
-    """Statement id of the batch, or of its part if the batch was split."""
+    """Id of the statement that registered the image. A large batch is split over several such statements."""
     header: BatchHeader
     author: bytes
     height: int
     block_hash: bytes
     sealed_by: bytes
     not_before_ms: int
-    """Earliest possible time of the registration's block: its median time past."""
+    """Lower bound for the time of the registration's block: the median timestamp of the 11 blocks before it."""
     not_after_ms: int
-    """Upper bound for the time of the registration's block: its timestamp plus the network's future limit."""
+    """Upper bound for the time of the registration's block: its timestamp plus the clock skew that nodes allow."""
     claimed_time_ms: int
     tip_height: int
     tip_hash: bytes
@@ -65,19 +65,23 @@ class Story:
     """Height of the highest checkpoint, or None. The registration is final if this is at least `height`."""
     stages: tuple[StageFact, ...]
     retracted_height: int
-    """Height at which the whole batch was withdrawn, or 0 if it was not. `tip_height` + 1 means some later block."""
+    """Height at which the image's whole batch was withdrawn, or 0 if it was not.
+
+    The value `tip_height` + 1 means that it was withdrawn at an unknown height after the evidence's newest
+    block.
+    """
     record_retractions: tuple[tuple[bytes, str], ...]
-    """(author, reason) of withdrawals of this record."""
+    """The (author's key, reason) pair of each withdrawal of this single image."""
     disputed_since: int | None
-    """Height from which the author's key is disputed, or None unless this registration is affected."""
+    """Height from which the author's key counts as compromised. None if no such dispute affects this registration."""
     attestations: tuple[bytes, ...]
     """Distinct keys, other than the author's, that attest that they generated the same pixels again."""
     attested_by_own_author: bool
     """Whether the author attested its own image, which adds nothing to the registration itself."""
     attested_keys: int | None = None
-    """The chain's count of keys that attest the image, including its author. None under protocol version 1."""
+    """Number of keys, the author's included, that claim to have reproduced the image. None under protocol version 1."""
     batch_retractions: tuple[tuple[bytes, str], ...] = ()
-    """(author, reason) of withdrawals of the whole batch."""
+    """The (author's key, reason) pair of each withdrawal of the image's whole batch."""
     author_name: str | None = None
     """The name that the administrators gave the author's key, if any."""
     block_time_ms: int = 0
@@ -86,12 +90,12 @@ class Story:
     """Keys that asked nodes to erase this image's file. `erased_by` decides whether a request counts."""
 
     def stage(self, reference: bytes) -> StageFact | None:
-        """Return a stage by statement id."""
+        """Return the provenance stage with the statement id `reference`, or None if the image has no such stage."""
         return next((fact for fact in self.stages if fact.id == reference), None)
 
     @property
     def model(self) -> StageFact | None:
-        """The training stage that the batch names."""
+        """The provenance stage that records the training of the image's model, or None if the evidence has none."""
         return self.stage(self.header.model)
 
     @property
@@ -112,16 +116,16 @@ class Story:
 
     @property
     def filter(self) -> StageFact | None:
-        """The release filter stage that the batch names, or None if it names none."""
+        """The provenance stage that records how the images were filtered before release, or None if there is none."""
         return None if self.header.filter == ABSENT else self.stage(self.header.filter)
 
     @property
     def retracted_stage_types(self) -> tuple[StageType, ...]:
-        """Types of the stages that were withdrawn, each once."""
+        """Types (such as training) of the image's provenance stages that were withdrawn, each listed once."""
         return tuple(dict.fromkeys(fact.stage.stage_type for fact in self.stages if fact.retractions))
 
     def of_type(self, stage_type: StageType) -> tuple[StageFact, ...]:
-        """Return the stages of a type."""
+        """Return the image's provenance stages of one type, such as training or evaluation."""
         return tuple(fact for fact in self.stages if fact.stage.stage_type is stage_type)
 
 
@@ -199,7 +203,10 @@ def _quorum_after(evidence: Evidence, genesis: Genesis) -> int:
 
 
 def _author_name(evidence: Evidence, quorum: int) -> str | None:
-    """Return the author's name from the newest proposal that granted it a role with ``quorum`` approvals."""
+    """Return the display name that administrators gave the image's author, or None if the evidence shows none.
+
+    The name comes from the newest proposal that granted the author a role with at least ``quorum`` approvals.
+    """
     entries = (RoleEntry.decode(proof.value) for proof in evidence.author_roles if proof.value is not None)
     opened = {start for entry in entries for start, _ in entry.intervals}
     placed = [(evidence.blocks[proof.block].sealed.height, proof.statement) for proof in evidence.statements]
@@ -242,9 +249,11 @@ def _related_statements(evidence: Evidence) -> Iterator[Statement]:
 def stage_facts(
     statements: Sequence[Statement], named: Iterable[bytes], model: bytes
 ) -> tuple[StageFact, ...]:
-    """Return the named stages, their transitive inputs, and the stages that measure the model, each once.
+    """Return the provenance stages among ``statements`` that concern a batch, each once.
 
-    A node could include any stage of the chain in ``statements``, so unrelated stages are ignored.
+    These are the stages whose ids are in ``named``, all their direct and indirect inputs, and the
+    measurements of the training stage with the id ``model``. Others are ignored, since a node could include
+    any stage of the chain.
     """
     related: dict[bytes, tuple[bytes, Stage]] = {}
     for statement in statements:
@@ -268,7 +277,10 @@ def stage_facts(
 def retractions_of(
     statements: Iterable[Statement], target: bytes, record: int | None = None
 ) -> tuple[tuple[bytes, str], ...]:
-    """Return the distinct (author, reason) pairs of withdrawals of a statement, or of one of its records."""
+    """Return the distinct (author, reason) pairs of the withdrawals of the statement with the id `target`.
+
+    If `record` is given, return those of the image with that index in the batch `target` instead.
+    """
     found = (
         (statement.author, payload.reason)
         for statement in statements
@@ -293,6 +305,9 @@ def _disputed_since(evidence: Evidence) -> int | None:
 
 
 def disputed_since(roles: Iterable[RoleEntry], height: int) -> int | None:
-    """Return the height from which an author's key is disputed, or None if it was not disputed at ``height``."""
+    """Return the height from which a key counts as compromised, given the histories of its `roles`.
+
+    Return None if the key is not disputed, or only from a block after ``height``.
+    """
     earliest = min((role.suspect_since for role in roles if role.suspect_since is not None), default=None)
     return earliest if earliest is not None and earliest <= height else None

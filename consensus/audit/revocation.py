@@ -38,7 +38,7 @@ class Cause(StrEnum):
     MODEL_WITHDRAWN = "model-withdrawn"
     DATA_WITHDRAWN = "data-withdrawn"
     STAGE_WITHDRAWN = "stage-withdrawn"
-    """A stage other than the model or the training data was withdrawn, such as a filter or an evaluation."""
+    """A provenance stage, such as a filter or an evaluation, was withdrawn. Models and data sets have other codes."""
     KEY_DISPUTED = "key-disputed"
     UNVOUCHED = "unvouched"
     """The auditor has no trust anchor for the chain."""
@@ -48,7 +48,7 @@ class Cause(StrEnum):
     OTHER_WATERMARK = "other-watermark"
     """The image carries the watermark of a registered image that it does not match."""
     OTHER_REGISTRATION = "other-registration"
-    """Another registration of the same pixels disagrees with the one that decides."""
+    """The same pixels were registered again, and that registration disagrees with the one that decides the result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,12 +82,12 @@ class RevocationSource(Protocol):
 
     @property
     def record_retractions(self) -> tuple[tuple[bytes, str], ...]:
-        """(author, reason) of withdrawals of the image."""
+        """The (author's key, reason) pair of each withdrawal of this single image."""
         ...
 
     @property
     def batch_retractions(self) -> tuple[tuple[bytes, str], ...]:
-        """(author, reason) of withdrawals of the whole batch."""
+        """The (author's key, reason) pair of each withdrawal of the image's whole batch."""
         ...
 
     @property
@@ -97,12 +97,12 @@ class RevocationSource(Protocol):
 
     @property
     def stages(self) -> tuple[StageFact, ...]:
-        """The stages from which the registered images were made, with their withdrawals."""
+        """The provenance stages (such as training) that led to the registered images, with their withdrawals."""
         ...
 
     @property
     def disputed_since(self) -> int | None:
-        """Height from which the author's key is disputed, or None unless this registration is affected."""
+        """Height from which the author's key counts as compromised. None if no such dispute affects this registration."""
         ...
 
 
@@ -119,7 +119,11 @@ class RevocationFacts:
 
 
 def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
-    """Return the problems with a registration: withdrawals of the image, its batch and stages, then key disputes."""
+    """Return the problems with an image's registration, given its withdrawals and disputes in `told`.
+
+    Withdrawals of the image, its batch and its provenance stages come first, then any dispute of the author's
+    key.
+    """
     image = (
         _withdrawn(Cause.IMAGE_WITHDRAWN, "the image", *by, told.author) for by in told.record_retractions
     )
@@ -128,7 +132,10 @@ def reasons_of(told: RevocationSource) -> tuple[Reason, ...]:
 
 
 def reasons_of_statement(told: RevocationSource, stage_type: StageType | None) -> tuple[Reason, ...]:
-    """Return the problems with a stage, or with a batch if ``stage_type`` is None. Its own withdrawal is first."""
+    """Return the problems with a batch or a provenance stage, given its withdrawals and disputes in `told`.
+
+    ``stage_type`` is None for a batch. A withdrawal of the statement itself is listed first.
+    """
     cause = Cause.BATCH_WITHDRAWN
     if stage_type is not None:
         cause = _STAGES.get(stage_type, (Cause.STAGE_WITHDRAWN, ""))[0]

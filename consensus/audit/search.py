@@ -65,7 +65,10 @@ class Search:
         }
 
     def gaps(self, network_id: bytes | None) -> tuple[Reason, ...]:
-        """Return the reasons why the node may lack a registration of the trusted network. Empty if there are none."""
+        """Return the reasons why the searched node may have missed a registration, such as being out of date.
+
+        `network_id` is the network that the auditor trusts, if any.
+        """
         return tuple(
             Reason(cause=Cause.SEARCH_INCOMPLETE, severity=Severity.CAUTION, text=text, remedy=remedy)
             for text, remedy in self._gaps(network_id)

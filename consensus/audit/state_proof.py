@@ -33,21 +33,21 @@ from ..state import (
 )
 
 MAX_PATH_HASHES: Final = 64
-"""Most hashes in an RFC 6962 inclusion proof, enough for 2**64 leaves."""
+"""Maximum number of hashes in an RFC 6962 inclusion proof, enough for 2**64 leaves."""
 
 SUB_ROOTS_BYTES: Final = HASH_BYTES * len(SUB_ROOTS)
 
 MAX_ROLE_PROOF_BYTES: Final = 81_920
-"""Size limit of a role proof. The longest role entry and the longest sparse proof still fit."""
+"""Size limit of an encoded proof of a key's role. The longest role history and Merkle path fit in it together."""
 
 MAX_HEADER_PROOF_BYTES: Final = 4_096
 
 _SUB_ROOT_OF: Final = {bucket: SUB_ROOTS.index(bucket.value) for bucket in TREES}
 _HISTORY: Final = SUB_ROOTS.index("history")
 ROLES_ROOT: Final = _SUB_ROOT_OF[Bucket.ROLES]
-"""Index of the roles tree among the sub-roots of the state root."""
+"""Position of the Merkle root of all roles among the six sub-roots that are hashed into a state root."""
 INDEX_ROOT: Final = SUB_ROOTS.index("index")
-"""Index of the record index among the sub-roots of the state root."""
+"""Position of the root of all registered pixel hashes among the six sub-roots that are hashed into a state root."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,7 +73,7 @@ class EntryProof:
 
 
 def prove_role_entry(reader: StateReader, role: Role, key: bytes) -> EntryProof:
-    """Return a proof of a key's role entry in the state, or of its absence."""
+    """Return a Merkle proof of the heights at which `key` had `role`, or that it never had it."""
     at = role_key(role, key)
     return EntryProof(value=reader.get(Bucket.ROLES, at), proof=prove_entry(reader, Bucket.ROLES, at))
 
@@ -85,7 +85,10 @@ def check_sub_roots(root: bytes, roots: tuple[bytes, ...], what: str = "the anch
 
 
 def check_entry(roots: tuple[bytes, ...], bucket: Bucket, key: bytes, proof: EntryProof) -> bytes | None:
-    """Verify a state proof against the sub-roots, and return the value or None if absent. Raises ProofError."""
+    """Verify `proof` and return the value under `key` in the state table `bucket`, or None if it is absent.
+
+    `roots` are the six sub-roots of a block's state root. Raises ProofError if the proof is invalid.
+    """
     root = roots[_SUB_ROOT_OF[bucket]]
     if proof.value is None:
         sparse.check_absence(root, tree_key(key), proof.proof)
@@ -108,10 +111,10 @@ def check_role_entry(roots: tuple[bytes, ...], role: Role, key: bytes, proof: En
 def check_ancestor(
     roots: tuple[bytes, ...], *, below: int, height: int, block_hash: bytes, path: tuple[bytes, ...]
 ) -> None:
-    """Check that ``block_hash`` is the ancestor at ``height`` of block number ``below``, whose sub-roots are given.
+    """Raise ProofError unless the block ``block_hash`` at ``height`` is an ancestor of a later block.
 
-    Raises:
-        ProofError: another block is at that height, or the height is not less than ``below``.
+    ``below`` is the later block's height, and ``roots`` are the sub-roots of its state root. ``path`` is the
+    Merkle proof.
     """
     merkle.check_inclusion(
         leaf=merkle.leaf_hash(block_hash), index=height, size=below, proof=path, root=roots[_HISTORY]
@@ -143,7 +146,7 @@ def _read_sealed(value: Value) -> SealedHeader:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RoleProof:
-    """A proof of whether a key had a role, at any height up to the one after the `anchor` block."""
+    """A proof of whether a key had a role. It covers all heights up to one block after its header `anchor`."""
 
     anchor: SealedHeader
     """Header of the block whose state root the proof refers to."""
@@ -203,7 +206,7 @@ class HeaderProof:
     """A proof, of O(log n) hashes, that one header is an ancestor of another."""
 
     anchor: SealedHeader
-    """The newer header, whose history tree includes the older one."""
+    """The newer of the two headers. Its state root commits to the hash of the older one."""
     sub_roots: tuple[bytes, ...]
     header: Header
     """The older header, which is proven to be an ancestor of `anchor`."""
@@ -211,12 +214,16 @@ class HeaderProof:
 
     @classmethod
     def make(cls, reader: StateReader, anchor: SealedHeader, header: Header) -> Self:
-        """Build the proof from the state after ``anchor``. Raises DecodeError if ``header`` is not lower."""
+        """Build the proof that ``header`` is an ancestor of ``anchor``.
+
+        ``reader`` must be the chain state after ``anchor``. Raises DecodeError unless ``header`` has a lower
+        height.
+        """
         path = prove_history(reader, header.height)
         return cls(anchor=anchor, sub_roots=sub_roots(reader), header=header, path=path)
 
     def check(self) -> None:
-        """Raise ProofError unless `header` is in the history tree of the `anchor` block, at its own height."""
+        """Raise ProofError unless this proof shows that `header` is an ancestor of the `anchor` block."""
         check_sub_roots(self.anchor.header.state_root, self.sub_roots)
         check_ancestor(
             self.sub_roots,

@@ -65,7 +65,10 @@ def _point_problem(encoding: bytes) -> str | None:
 
 
 def _is_on_curve(encoding: bytes) -> bool:
-    """Return whether (y² - 1) / (dy² + 1) is a square modulo p (Euler's criterion)."""
+    """Return whether an encoded point is on the Ed25519 curve.
+
+    It is if (y² - 1) / (dy² + 1) is a square modulo p, which Euler's criterion decides.
+    """
     y_squared = pow(int.from_bytes(encoding, "little") % _SIGN_BIT, 2, FIELD_PRIME)
     numerator, denominator = y_squared - 1, _CURVE_D * y_squared + 1
     # u/v is a square exactly when u·v is; v is never 0 because -1/d is no square.

@@ -23,9 +23,9 @@ MAX_DEPTH = 6
 """Deepest allowed nesting of arrays. The deepest structure in the protocol needs four levels."""
 
 VALUES_PER_ITEM = 16
-"""All arrays of a structure together may have this many times ``max_items`` elements.
+"""Factor that limits the total elements of all arrays in a decoded value, relative to the limit for one array.
 
-This limits memory use: an empty array is one byte on the wire but 64 bytes in memory.
+This bounds memory use: an empty array is one byte on the wire but 64 bytes in memory.
 """
 
 _FORBIDDEN_RANGES = ((0x00, 0x1F), (0x7F, 0x9F), (0x2028, 0x202E), (0x2066, 0x2069))
@@ -208,7 +208,7 @@ class _StrictDecoder:
 
 
 def as_array(value: object, name: str, size: int) -> list[Value]:
-    """Require an array of exactly ``size`` elements."""
+    """Return `value` if it is an array of exactly `size` elements, or raise DecodeError for the field `name`."""
     if not isinstance(value, list):
         raise DecodeError(name, expected=f"an array of {size}", got=_kind(value))
     if len(value) != size:
@@ -217,7 +217,7 @@ def as_array(value: object, name: str, size: int) -> list[Value]:
 
 
 def as_list(value: object, name: str, *, max_items: int, min_items: int = 0) -> list[Value]:
-    """Require an array of ``min_items`` to ``max_items`` elements."""
+    """Return `value` if it is an array of `min_items` to `max_items` elements, or raise DecodeError for field `name`."""
     if not isinstance(value, list):
         raise DecodeError(name, expected="an array", got=_kind(value))
     if not min_items <= len(value) <= max_items:
@@ -226,7 +226,10 @@ def as_list(value: object, name: str, *, max_items: int, min_items: int = 0) -> 
 
 
 def as_uint(value: object, name: str, bits: int = U64) -> int:
-    """Require an unsigned integer below 2**bits (a boolean is not one)."""
+    """Return `value` if it is an unsigned integer below 2**bits, and not a boolean.
+
+    Raises DecodeError for the field `name` if it is anything else.
+    """
     if not isinstance(value, int) or isinstance(value, bool):
         raise DecodeError(name, expected=f"an unsigned {bits}-bit integer", got=_kind(value))
     if not 0 <= value < 1 << bits:
@@ -235,14 +238,17 @@ def as_uint(value: object, name: str, bits: int = U64) -> int:
 
 
 def as_bool(value: object, name: str) -> bool:
-    """Require a boolean."""
+    """Return `value` if it is a boolean, or raise DecodeError for the field `name`."""
     if not isinstance(value, bool):
         raise DecodeError(name, expected="a boolean", got=_kind(value))
     return value
 
 
 def as_bytes(value: object, name: str, *, size: int | None = None, max_size: int | None = None) -> bytes:
-    """Require a byte string of exactly ``size``, or of at most ``max_size``, bytes."""
+    """Return `value` if it is a byte string of an allowed length, or raise DecodeError for the field `name`.
+
+    `size` is the exact length required, and `max_size` the maximum length.
+    """
     if not isinstance(value, bytes):
         raise DecodeError(name, expected="a byte string", got=_kind(value))
     if size is not None and len(value) != size:
@@ -253,7 +259,10 @@ def as_bytes(value: object, name: str, *, size: int | None = None, max_size: int
 
 
 def as_text(value: object, name: str, *, max_bytes: int) -> str:
-    """Require UTF-8 text of at most ``max_bytes`` bytes without control characters."""
+    """Return `value` if it is text of at most `max_bytes` UTF-8 bytes without control characters.
+
+    Raises DecodeError for the field `name` if it is anything else.
+    """
     if not isinstance(value, str):
         raise DecodeError(name, expected="text", got=_kind(value))
     size = len(value.encode())

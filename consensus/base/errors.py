@@ -135,7 +135,11 @@ class RuleViolation(ConsensusError):
     permanent = True
 
     def __init__(self, rule: Rule | str, *, expected: object, got: object) -> None:
-        """Look up `rule`. Raises KeyError if it is unknown, ValueError if its `permanent` flag differs from ours."""
+        """Report that `rule`, given as a `Rule` or by its code, was broken.
+
+        Raises KeyError for an unknown rule. Raises ValueError if a permanent rule is reported as `Temporary`,
+        or the reverse.
+        """
         self.rule = RULES[rule.code if isinstance(rule, Rule) else rule]
         if self.rule.permanent is not self.permanent:
             raise ValueError(

@@ -21,7 +21,7 @@ class ExitCode(IntEnum):
     OUTDATED = 6
     """The network has upgraded to a protocol version that this release does not support."""
     WITHDRAWN = 7
-    """The audited image is registered, but it or one of its stages was withdrawn, or the signing key is disputed."""
+    """The audited image is registered, but it or its model or training data was withdrawn, or its key is disputed."""
     UNVOUCHED = 8
     """The audit is inconclusive: there is no trust anchor for the chain, or the node may not know all registrations."""
     INTERNAL = 70
@@ -44,7 +44,7 @@ class ReportedError(Exception):
 
 
 class CodedError(ReportedError):
-    """An error whose line starts with the machine-readable `code` of its class."""
+    """An error whose message to the user starts with the machine-readable `code` of its class."""
 
     code: str
 

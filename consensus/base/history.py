@@ -18,11 +18,11 @@ KEY_BYTES: Final = 9
 """Size of the storage key of a tree node."""
 
 MAX_SIZE: Final = 2**64 - 1
-"""Most leaves in the tree, since leaf numbers are encoded as u64."""
+"""Maximum number of leaves in the tree, since leaf numbers are encoded as u64."""
 
 
 def node_key(level: int, index: int) -> bytes:
-    """Return the key of node (level, index): u8 ‖ u64 big-endian."""
+    """Return the storage key of a Merkle tree node: its level (u8), then its index in that level (big-endian u64)."""
     return level.to_bytes(1, "big") + index.to_bytes(8, "big")
 
 
@@ -60,7 +60,10 @@ def _peaks(size: int) -> list[tuple[int, int]]:
 
 
 def _fold(nodes: Nodes, peaks: list[tuple[int, int]]) -> bytes:
-    """Hash adjacent subtrees, widest first, into one root. They are combined from the right, as in RFC 6962."""
+    """Return the Merkle root over `peaks`, the (level, index) of adjacent perfect subtrees, widest first.
+
+    They are combined from the right, as in RFC 6962.
+    """
     computed = _node(nodes, *peaks[-1])
     for level, index in reversed(peaks[:-1]):
         computed = node_hash(_node(nodes, level, index), computed)
@@ -68,7 +71,10 @@ def _fold(nodes: Nodes, peaks: list[tuple[int, int]]) -> bytes:
 
 
 def root(nodes: Nodes, size: int) -> bytes:
-    """Return the RFC 6962 root over the first `size` leaves; an earlier size gives that earlier root."""
+    """Return the RFC 6962 Merkle root over the first `size` leaves of the tree stored in `nodes`.
+
+    A `size` below the current one gives the root that the tree had at that size.
+    """
     _check_size(size)
     return _fold(nodes, _peaks(size)) if size else EMPTY_ROOT
 

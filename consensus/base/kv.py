@@ -18,13 +18,13 @@ from .encoding import as_array, as_bytes, as_list, pack, unpack
 from .errors import DecodeError
 
 MAX_KEY_BYTES: Final = 256
-"""Longest key in a bucket. LMDB allows 511 bytes, and a store may need some of them for a prefix."""
+"""Maximum length of a key in the chain state. LMDB allows 511 bytes, and a store may need some for a prefix."""
 
 _CHANGE_FIELDS: Final = 4
 
 
 class Bucket(StrEnum):
-    """The named parts of the chain state. Bucket `X_TREE` stores the sparse Merkle tree over bucket `X`."""
+    """The key-value tables (buckets) of the chain state. Table `X_TREE` stores the sparse Merkle tree over table `X`."""
 
     ROLES = "roles"
     ROLES_TREE = "roles-tree"
@@ -37,18 +37,18 @@ class Bucket(StrEnum):
     HISTORY = "history"
     META_STATE = "meta-state"
     RECORD_INDEX = "record-index"
-    """The commitment to all registered pixel hashes. Used since protocol version 2."""
+    """The table with the Merkle roots over all registered pixel hashes. Used since protocol version 2."""
 
 
 _BUCKET_NAMES: Final = frozenset(bucket.value for bucket in Bucket)
 
 
 class MissingNode(LookupError):
-    """A Merkle tree node is missing from the store, which is damaged or has another state. No peer is to blame."""
+    """A Merkle tree node is missing because the local store is damaged or is at another block. No peer is to blame."""
 
 
 class Nodes(Protocol):
-    """A mapping from bytes to bytes, usually one bucket, in which a Merkle tree stores its nodes."""
+    """A mapping from bytes to bytes, usually one table of the chain state, in which a Merkle tree stores its nodes."""
 
     def get(self, key: bytes, /) -> bytes | None:
         """Return the value under `key`, None when there is none."""
@@ -64,10 +64,10 @@ class Nodes(Protocol):
 
 
 class StateReader(Protocol):
-    """Read access to all buckets of the chain state as of one block."""
+    """Read access to all key-value tables (buckets) of the chain state as of one block."""
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
-        """Return the value under `key` in `bucket`, None when there is none."""
+        """Return the value under `key` in the state table `bucket`, or None if there is none."""
         ...
 
 
@@ -146,7 +146,7 @@ class Overlay:
         self._changed: defaultdict[Bucket, dict[bytes, bytes | None]] = defaultdict(dict)
 
     def get(self, bucket: Bucket, key: bytes, /) -> bytes | None:
-        """Return the value under `key` from this overlay if it was changed, and otherwise from the reader."""
+        """Return the value under `key` in the table `bucket`, with uncommitted changes applied, or None if absent."""
         changed = self._changed[bucket]
         return changed[key] if key in changed else self._reader.get(bucket, key)
 
@@ -161,7 +161,7 @@ class Overlay:
         self._changed[bucket][key] = None
 
     def bucket(self, name: Bucket) -> BucketView:
-        """Return a live, writable view of one bucket of this overlay."""
+        """Return a live, writable view of one table of the chain state. Its writes go to this overlay."""
         return BucketView(self, name)
 
     def apply(self, changes: Iterable[Change]) -> None:
@@ -175,7 +175,10 @@ class Overlay:
             self._changed[change.bucket][change.key] = change.new
 
     def changed(self) -> Iterator[tuple[Bucket, bytes, bytes | None]]:
-        """Yield (bucket, key, value) for every key written, in any order, even if its value did not change."""
+        """Yield (table, key, value) for every key written, in any order, even if its value did not change.
+
+        The value is None for a deleted key.
+        """
         for bucket, entries in self._changed.items():
             for key, new in entries.items():
                 yield bucket, key, new
@@ -186,7 +189,7 @@ class Overlay:
             self._changed[bucket].update(entries)
 
     def delta(self) -> Delta:
-        """Return the keys whose values differ from the reader's, sorted by (bucket name, key)."""
+        """Return the changes that this overlay makes to the underlying state, sorted by (table name, key)."""
         changes = []
         for bucket, entries in sorted(self._changed.items()):
             for key in sorted(entries):
@@ -197,7 +200,7 @@ class Overlay:
 
 
 class BucketView:
-    """One bucket of an `Overlay`, with the `Nodes` interface that the Merkle tree functions take."""
+    """One key-value table of an `Overlay`, with the `Nodes` interface that the Merkle tree functions take."""
 
     __slots__ = ("_name", "_overlay")
 

@@ -51,7 +51,10 @@ def root(leaf_hashes: Sequence[bytes]) -> bytes:
 
 
 def inclusion_proof(leaf_hashes: Sequence[bytes], index: int) -> tuple[bytes, ...]:
-    """Return PATH(index) of RFC 6962: the siblings from the leaf up. IndexError outside the list."""
+    """Return the Merkle proof of leaf `index`: the sibling hashes from that leaf up to the root (RFC 6962 PATH).
+
+    Raises IndexError if there is no such leaf.
+    """
     if not 0 <= index < len(leaf_hashes):
         raise IndexError(f"leaf index: expected 0 to {len(leaf_hashes) - 1}, got {index}")
     proof = []

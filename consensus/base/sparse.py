@@ -35,7 +35,7 @@ EMPTY: Final = ZERO_HASH
 """Hash of an empty subtree, and root of the empty tree."""
 
 MAX_PROOF_BYTES: Final = KEY_BITS * HASH_BYTES + 2 * HASH_BYTES + 16
-"""Longest encoded proof: all siblings, a terminal leaf and MessagePack's own bytes."""
+"""Size limit of an encoded sparse Merkle proof: 256 sibling hashes, one leaf and the MessagePack framing."""
 
 _NODE_BYTES: Final = 1 + 2 * HASH_BYTES
 _TERMINAL_BYTES: Final = 2 * HASH_BYTES
@@ -156,7 +156,11 @@ class _TreeUpdate:
     def _collapse(
         self, depth: int, path: int, left: tuple[bytes, _Subtree], right: tuple[bytes, _Subtree]
     ) -> _Subtree:
-        """Resolve an inner node that now has an empty side. Each side is given as (old hash, new subtree)."""
+        """Update an inner tree node after at least one of its children became empty, and return the resulting subtree.
+
+        A remaining single leaf moves up. `left` and `right` are each (hash before the update, subtree after
+        it).
+        """
         rest = _EMPTY_SUBTREE
         for (old, side), at in ((left, path), (right, path | _BIT[depth])):
             if side.hash == EMPTY:
@@ -172,14 +176,14 @@ class _TreeUpdate:
         return self._join(depth, path, left[1], right[1])
 
     def _settled(self, depth: int, path: int, side: _Subtree) -> _Subtree:
-        """Return `side` with its leaf filled in from the store, if it is an unchanged single leaf."""
+        """Return the subtree `side` at (depth, path), reading its key and value hash from storage if it is one leaf."""
         if side.leaf is not None:
             return side
         node = _require(self.nodes, depth, path)
         return _Subtree(side.hash, node[1:] if node[:1] == LEAF_PREFIX else None)
 
     def _rebuild(self, depth: int, path: int, low: int, high: int, old_leaf: bytes | None) -> _Subtree:
-        """Apply changes to a subtree that is empty or a single leaf, by building it from scratch."""
+        """Rebuild a subtree that is empty or has only `old_leaf`, applying the changes with index `low <= i < high`."""
         entries = {}
         if old_leaf is not None:
             entries[old_leaf[:HASH_BYTES]] = old_leaf
@@ -194,7 +198,10 @@ class _TreeUpdate:
         return self._build(depth, path, leaves, numbers)
 
     def _build(self, depth: int, path: int, leaves: list[bytes], numbers: list[int]) -> _Subtree:
-        """Build and store a new subtree from leaves in ascending order."""
+        """Build and store the subtree at (depth, path) from `leaves`, sorted by key.
+
+        `numbers` are the keys as integers.
+        """
         if not leaves:
             return _EMPTY_SUBTREE
         if len(leaves) == 1:

@@ -28,7 +28,7 @@ from .private_files import create_private_file, make_private_directory, read_pri
 SUFFIX: Final = ".pem"
 MAX_FILE_BYTES: Final = 8_192
 SHOWN_CHARACTERS: Final = 80
-"""Most characters of an invalid name or line that an error message quotes."""
+"""Maximum number of characters of an invalid name or line that an error message quotes."""
 NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 Ask: TypeAlias = Callable[[str], bytes]
@@ -55,7 +55,11 @@ class KeystoreError(ReportedError):
     def __init__(
         self, what: str, *, expected: str | None = None, got: str | None = None, advice: str = ""
     ) -> None:
-        """`what` is the whole message, or names the file or key if `expected` and `got` are given."""
+        """Describe a problem with a key file.
+
+        `what` is the whole message, unless `expected` and `got` describe a mismatch; it then only names the
+        file or key. `advice` says what the user can do.
+        """
         super().__init__(what, expected, got, advice)
         self.what = what
         self.expected = expected
@@ -254,7 +258,10 @@ def _inspect(path: Path, text: str) -> KeyInfo:
 
 
 def _public(text: str) -> bytes:
-    """Parse a hex public key or raise ValueError. Both lengths are checked, because `fromhex` skips spaces."""
+    """Parse a hex public key, or raise ValueError.
+
+    The lengths of both the text and the decoded bytes are checked, because `bytes.fromhex` skips spaces.
+    """
     public = bytes.fromhex(text)
     if len(text) != 2 * PUBLIC_KEY_BYTES or len(public) != PUBLIC_KEY_BYTES:
         raise ValueError(f"public key {text[:SHOWN_CHARACTERS]!r} is not {2 * PUBLIC_KEY_BYTES} hex digits")

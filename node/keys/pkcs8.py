@@ -19,7 +19,11 @@ from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 SCRYPT_N: Final = 2**14
 SCRYPT_R: Final = 8
 SCRYPT_P: Final = 5
-"""With these scrypt costs, one guess takes 16 MiB and about 0.2 s. More would exceed OpenSSL's 32 MiB limit."""
+"""The parallelism parameter of scrypt.
+
+With the chosen costs, one passphrase guess takes 16 MiB and about 0.2 s. A higher memory cost would exceed
+OpenSSL's 32 MiB limit.
+"""
 
 SALT_BYTES: Final = 16
 CIPHER_KEY_BYTES: Final = 32
@@ -45,7 +49,10 @@ class NotPkcs8(Exception):
 
 
 def encode_pem(key: Ed25519PrivateKey | X25519PrivateKey, passphrase: bytes | None) -> str:
-    """Return `key` as PEM text, encrypted if a passphrase is given. Raises ValueError unless it is 1 to 1,023 bytes."""
+    """Return `key` as PEM text, encrypted if a passphrase is given.
+
+    Raises ValueError if the passphrase is empty or longer than 1,023 bytes.
+    """
     plain = key.private_bytes(
         serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

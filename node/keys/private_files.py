@@ -21,7 +21,7 @@ class TooOpen(ReportedError):
     """A file or folder that must be private has permissions that give other users access."""
 
     def __init__(self, path: Path, mode: int, wanted: int) -> None:
-        """Record the actual `mode` of `path` and the `wanted` one."""
+        """Report that `path` has the permission bits `mode`, but should have `wanted`."""
         super().__init__(path, mode, wanted)
         self.path = path
         self.mode = mode

@@ -24,7 +24,10 @@ from .private_files import create_private_file, read_private_file
 
 CONTENT_KEY_BYTES: Final = 32
 WRAPPED_BYTES: Final = 80
-"""Size of an HPKE-wrapped content key: 32 bytes of encapsulated key, 32 of ciphertext and 16 of tag."""
+"""Size of a private batch's key after HPKE encryption for a viewer.
+
+It consists of 32 bytes of encapsulated key, 32 of ciphertext and 16 of authentication tag.
+"""
 
 MAX_FILE_BYTES: Final = 4_096
 _INFO_TAG: Final = b"facechain/view-key/v1"
@@ -36,7 +39,7 @@ Ask = Callable[[str], bytes]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grant:
-    """The network, batch and viewer to which a wrapped content key is cryptographically bound."""
+    """The network, batch and viewer for which a private batch's key is encrypted. Decryption needs the same three."""
 
     network_id: bytes
     batch: bytes
@@ -51,7 +54,7 @@ class Grant:
 
 
 class WrappedKeyInvalid(ReportedError):
-    """A wrapped content key was made for another view key, batch or network, or was modified."""
+    """A private batch's encrypted key was made for another viewer key, batch or network, or was modified."""
 
     exit_code = ExitCode.FAILED
 
@@ -63,7 +66,7 @@ class WrappedKeyInvalid(ReportedError):
 
 
 def public_bytes(key: X25519PrivateKey) -> bytes:
-    """Return the 32-byte public half of a view key, which a viewer's role grant puts on the chain."""
+    """Return the 32-byte public half of a viewer's X25519 key. It is put on the chain when the viewer role is granted."""
     return key.public_key().public_bytes_raw()
 
 
@@ -100,7 +103,11 @@ def wrap(content_key: bytes, encryption_key: bytes, grant: Grant) -> bytes:
 
 
 def unwrap(wrapped: bytes, key: X25519PrivateKey, grant: Grant) -> bytes:
-    """Decrypt a wrapped content key. Raises WrappedKeyInvalid if it was not made for this key and grant."""
+    """Decrypt and return a private batch's key, using the viewer's private `key`.
+
+    Raises WrappedKeyInvalid unless it was encrypted for that key and for the network, batch and viewer in
+    `grant`.
+    """
     if len(wrapped) != WRAPPED_BYTES:
         raise WrappedKeyInvalid
     try:

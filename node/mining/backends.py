@@ -29,7 +29,7 @@ class Backend(StrEnum):
     COMPILED = "compiled"
     """Machine code generated for this CPU. Needs the `mining` extra."""
     CUDA = "cuda"
-    """A kernel on an NVIDIA GPU. Needs the `producer` extra."""
+    """Search for nonces with a kernel on an NVIDIA GPU. Needs the `producer` extra."""
 
 
 COMPILERS: Final[Mapping[Backend, str]] = MappingProxyType(
@@ -60,7 +60,7 @@ def has_graphics_card() -> bool:
 
 
 def chosen(backend: Backend) -> Backend:
-    """Resolve `auto` to a concrete backend, and check that any other backend's compiler is installed.
+    """Return the nonce search backend to use: `backend` itself or, for `auto`, the fastest installed CPU backend.
 
     Raises:
         ModuleNotFoundError: the requested backend's compiler is not installed.

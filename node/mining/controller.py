@@ -32,9 +32,9 @@ log = logging.getLogger(__name__)
 CLOCK_SECONDS: Final = 2.0
 """How often to check again while mining is paused because the system clock is wrong."""
 TEMPLATE_SECONDS_MAX: Final = 5.0
-"""Longest search on one block template. It is then rebuilt with the current time and any new statements."""
+"""Maximum time spent searching on one block template. It is then rebuilt with the current time and new statements."""
 TOGETHER_SECONDS: Final = 0.1
-"""A sole producer submits the full blocks that it finds within this time together."""
+"""Time during which a network's only producer collects the full blocks that it mines, to submit them together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,13 +46,19 @@ class MiningSituation:
     """Height of the block to be mined."""
     parent_time_ms: int
     median_time_ms: int
-    """The median time past, which the next block's timestamp must exceed."""
+    """The median timestamp of the last 11 blocks, which the next block's timestamp must exceed."""
     may_seal: bool
-    """Whether the key has the producer role at this height and is not blocked by its share of recent blocks."""
+    """Whether the mining key may sign the next block.
+
+    It needs the producer role, and the limit on one producer's share of recent blocks must not rule it out.
+    """
     share_until_ms: int = 0
-    """Earliest timestamp for this key's next block if it has used up its share of recent blocks, otherwise 0."""
+    """Earliest timestamp for the mining key's next block, if it has signed its maximum share of recent blocks.
+
+    0 if it has not.
+    """
     turn_ms: int = 0
-    """How long this producer waits after the first one in turn before it starts mining."""
+    """How long this producer delays mining the next block, so that producers start one after another."""
     is_alone: bool = False
     """Whether this is the only active producer and the chain accepts several blocks at once (`submit_blocks`)."""
     has_statements: bool
@@ -141,7 +147,11 @@ class MiningLine(MiningChain, Protocol):
     """A chain that also accepts several mined blocks at once. It is used when `MiningSituation.is_alone` is set."""
 
     async def build_next(self, before: Any, sealed: SealedHeader, *, now_ms: int) -> MiningTemplate | None:
-        """Build a template on top of the mined but unsubmitted `before`, or return None if it must be submitted first."""
+        """Build the block template that follows a mined block that has not been submitted yet.
+
+        `before` is that block's template, and `sealed` its signed header. Return None if that block must be
+        submitted first.
+        """
         ...
 
     async def submit_blocks(self, blocks: Sequence[Block]) -> object:
@@ -253,7 +263,10 @@ class MinerController:
     async def _mine_successors(
         self, template: MiningTemplate, sealed: SealedHeader, begun_ms: int
     ) -> list[Block]:
-        """Mine further blocks on top of an unsubmitted one, while they are full and `TOGETHER_SECONDS` has not passed."""
+        """Mine and return further blocks on top of the unsubmitted block with this `template` and header `sealed`.
+
+        Stop after a block that is not full, or `TOGETHER_SECONDS` after the time `begun_ms`.
+        """
         chain, blocks = cast("MiningLine", self._chain), list[Block]()
         while len(template.body.statements) == self._params.max_statements:
             now_ms = self._clock.now_ms()
@@ -277,7 +290,11 @@ class MinerController:
         return max(now_ms, situation.median_time_ms + 1)
 
     def _seconds_to_start(self, situation: MiningSituation) -> float:
-        """Return how long to wait before mining, given the producer share, the heartbeat and this producer's turn."""
+        """Return the seconds to wait before mining the next block.
+
+        A producer waits for its turn among the producers, and while it has signed its maximum share of recent
+        blocks. With an empty mempool, it also waits until an empty block is due.
+        """
         if not situation.has_statements:
             return self._seconds_to_heartbeat(situation)
         now_ms = self._block_time_ms(situation)

@@ -31,7 +31,7 @@ class FirstWordSearch(ABC):
     name: str
     """The backend's name, for messages."""
     group: int
-    """Number of nonces that `first` tests together. It reports only the group, not which nonce matched."""
+    """Number of nonces that the `first` method tests at once. It reports which such set matched, not which nonce."""
 
     @abstractmethod
     def first(self, words: Sequence[int], high: int, low: int, count: int, limit: int) -> int:

@@ -17,7 +17,7 @@ from .first_word import FirstWordSearch
 from .sha256_words import ROUND_CONSTANTS
 
 AT_ONCE: Final = 2**30
-"""Most nonces per kernel launch, so that their offsets stay below the sentinel `NOTHING`."""
+"""Maximum number of nonces per kernel launch. Their offsets must stay below `NOTHING`, which means "no match"."""
 
 LANES = tl.constexpr(1_024)
 """Number of nonces that one instance of the kernel tests."""
@@ -54,7 +54,6 @@ class GraphicsSearch(FirstWordSearch):
 # Triton compiles the annotations of a kernel too, and accepts only its own types there.
 @triton.jit  # type: ignore[untyped-decorator]
 def _rotate_right(word: tl.tensor, bits: tl.constexpr) -> tl.tensor:
-    """Rotate right."""
     return (word >> bits) | (word << (32 - bits))
 
 

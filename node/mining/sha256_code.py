@@ -53,7 +53,10 @@ class Arguments:
 
 
 Hashes = Callable[[ir.IRBuilder, Arguments, Value], Value]
-"""Emits the IR that hashes one group of nonces at an offset, and returns an i1 that is true if any matched."""
+"""A function that emits LLVM IR to hash several consecutive nonces.
+
+It returns a boolean IR value that is true if any of the hashes may meet the target.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,12 +70,12 @@ class Form:
 
 
 def x86_form(interleaved: int = 3) -> Form:
-    """Return the search variant that uses the x86 SHA extensions."""
+    """Return the nonce search variant that uses the x86 SHA extensions, hashing `interleaved` nonces at once."""
     return Form(name="x86-sha", group=interleaved, write=_quads(interleaved, _x86_rounds, _x86_schedule))
 
 
 def arm_form(interleaved: int = 3) -> Form:
-    """Return the search variant that uses the ARMv8 SHA-256 instructions."""
+    """Return the nonce search variant that uses the ARMv8 SHA-256 instructions, hashing `interleaved` nonces at once."""
     return Form(name="arm-sha2", group=interleaved, write=_quads(interleaved, _arm_rounds, _arm_schedule))
 
 
@@ -140,7 +143,10 @@ Schedule = Callable[[ir.IRBuilder, Sequence[Value]], Value]
 
 
 def _quads(interleaved: int, rounds: Rounds, schedule: Schedule) -> Hashes:
-    """Return an emitter that interleaves several hashes, because each SHA instruction depends on the previous one."""
+    """Return a function that emits IR to hash `interleaved` nonces at once with the CPU's SHA instructions.
+
+    Interleaving hides latency, since each instruction of one hash depends on the previous one.
+    """
     is_x86 = rounds is _x86_rounds
     order = ((5, 4, 1, 0), (7, 6, 3, 2)) if is_x86 else ((0, 1, 2, 3), (4, 5, 6, 7))
     first_word = 3 if is_x86 else 0
@@ -249,7 +255,6 @@ class _Lanes:
         return ir.Constant(self.kind, [word] * self.count)
 
     def _rotate_right(self, value: Value, bits: int) -> Value:
-        """Rotate right."""
         return _intrinsic(self.builder, f"llvm.fshr.v{self.count}i32", value, value, self.constant(bits))
 
     def _mixed(self, value: Value, bits: tuple[int, int], last: Value) -> Value:

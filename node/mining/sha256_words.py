@@ -42,7 +42,10 @@ def state_after(message: bytes) -> tuple[int, ...]:
 
 
 def _compress(state: Sequence[int], block: Sequence[int]) -> tuple[int, ...]:
-    """Compress one block. Multiplying by `_TWICE` repeats a word, so that a plain shift rotates it."""
+    """Return the SHA-256 state after compressing one 16-word `block` into `state`.
+
+    Multiplying a word by `_TWICE` repeats its bits, so that a plain shift rotates it.
+    """
     words = list(block)
     for at in range(16, 64):
         near, far = words[at - 2], words[at - 15]

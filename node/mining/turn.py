@@ -15,9 +15,9 @@ from ...consensus.base.hashing import sha256
 from ...consensus.chain import HeaderNode
 
 RECENT_BLOCKS: Final = 60
-"""A producer that mined none of this many most recent blocks is considered absent."""
+"""Number of recent blocks that are examined to find the active producers. One that mined none counts as absent."""
 PLACES_MAX: Final = 3
-"""Most time slots that a producer waits for its turn. All producers further back in the order start together."""
+"""Maximum number of time slots that a producer waits for its turn to mine. Producers further back start together."""
 SLOT_MS_MAX: Final = 2_000
 """Longest time slot between two producers' starts: enough for an easy block to be found and to propagate."""
 SLOTS_OF_SPACING: Final = 5
@@ -30,7 +30,10 @@ def producers_at_work(tip: HeaderNode, first: Collection[bytes]) -> frozenset[by
 
 
 def seals_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
-    """Return whether `key` is the only producer that mined recently, counting stale blocks too."""
+    """Return whether `key` is the only producer that mined recently, counting blocks on side branches too.
+
+    `first` are the producers named in the genesis, which count as active while the chain is young.
+    """
     if producers_at_work(tip, first) != {key}:
         return False
     recent = islice(tip.ancestors(), RECENT_BLOCKS)
@@ -38,7 +41,10 @@ def seals_alone(tip: HeaderNode, key: bytes, first: Collection[bytes]) -> bool:
 
 
 def turn_ms(tip_hash: bytes, key: bytes, others: Iterable[bytes], *, spacing_ms: int) -> int:
-    """Return how long producer `key` waits for its turn before mining on top of `tip_hash`."""
+    """Return how long producer `key` waits before mining on top of `tip_hash`, so that producers start in turn.
+
+    `others` are the keys of the active producers, and `spacing_ms` is the target time between blocks.
+    """
     mine = sha256(tip_hash + key)
     place = sum(sha256(tip_hash + other) < mine for other in others if other != key)
     return min(place, PLACES_MAX) * min(SLOT_MS_MAX, spacing_ms // SLOTS_OF_SPACING)

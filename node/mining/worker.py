@@ -28,7 +28,11 @@ from .search import NONCE_SPACE, PREFIX_BYTES, TARGET_BYTES, search
 JOB: Final = struct.Struct(f">Q{PREFIX_BYTES}s{TARGET_BYTES}sQ")
 """Layout of a job sent to a worker: job number (0 means stop searching), header prefix, target, first nonce."""
 REPORT: Final = struct.Struct(">QBQQQ")
-"""Layout of a worker's report: job number, found flag, nonce, and hashes and nanoseconds since the last one."""
+"""Layout of a mining worker's report to its parent.
+
+The fields are the job number, whether a nonce was found, the nonce, and the hashes tried and nanoseconds
+spent since the previous report.
+"""
 
 NO_JOB: Final = 0
 FAILURE: Final = 2**64 - 1
@@ -43,7 +47,10 @@ CHUNK_NONCES: Final = (256, 2**30)
 REPORT_SECONDS: Final = 1.0
 """Time between a worker's progress reports."""
 PLAIN_SECONDS: Final = 0.5
-"""Total search time with `hashlib` before a faster backend is compiled. A few easy blocks do not repay compiling."""
+"""Time that a worker searches with `hashlib` before it compiles a faster backend.
+
+Compiling is not worth it for a few easy blocks.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -139,14 +146,20 @@ class Worker:
         return self._read()
 
     def _compile_when_due(self, nanoseconds: int) -> None:
-        """Add to the total search time, and start compiling the backend in a thread once that is long enough."""
+        """Add `nanoseconds` to the total search time.
+
+        At `PLAIN_SECONDS`, start compiling the faster backend in a thread.
+        """
         self._searched_ns += nanoseconds
         if self._backend is not Backend.HASHLIB and self._searched_ns >= PLAIN_SECONDS * 1e9:
             threading.Thread(target=speed_up, args=(self, self._backend), daemon=True).start()
             self._backend = Backend.HASHLIB
 
     def _adapt(self, count: int, nanoseconds: int) -> None:
-        """Resize the next chunk of nonces so that it takes about `CHUNK_SECONDS`."""
+        """Choose how many nonces to search between two checks for a new job, aiming at `CHUNK_SECONDS`.
+
+        The last search tried `count` nonces in `nanoseconds`.
+        """
         least, most = CHUNK_NONCES
         self._chunk = max(least, min(most, int(count * CHUNK_SECONDS * 1e9 / max(1, nanoseconds))))
 

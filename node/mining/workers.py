@@ -31,7 +31,7 @@ END_SECONDS: Final = 2.0
 """Time that a worker gets to exit after its input is closed, before it is killed. It checks about every 30 ms."""
 
 CRASHES_IN_A_ROW_MAX: Final = 5
-"""Most consecutive crashes without a report after which a worker is still restarted."""
+"""Maximum number of times in a row that a mining worker is restarted after crashing without reporting progress."""
 PASSED_ON: Final = ("PATH", "HOME", "SYSTEMROOT", "LD_LIBRARY_PATH", "PYTHONHOME", "CUDA_VISIBLE_DEVICES")
 """The only environment variables that worker processes inherit, which keeps the node's secrets from them."""
 
@@ -141,7 +141,7 @@ class HashlibWorkers:
             self._send(slot)
 
     def _send(self, slot: _Slot) -> None:
-        """Send the current job to one worker, starting at that worker's part of the nonce space."""
+        """Send the current search job to one worker process, with a starting nonce in a range of its own."""
         job = self._job
         if slot.process is None or slot.process.stdin is None or slot.process.stdin.is_closing():
             return

@@ -65,7 +65,10 @@ def _count_fitting(items: Sequence[bytes], start: int, budget_bytes: int) -> int
 
 
 def cut_files(asked: GetFiles, read: Callable[[bytes], bytes | None]) -> Files:
-    """Build the reply to a request for image files. `read` returns a file by hash, or None if it is missing."""
+    """Build the reply to the peer's request `asked` for image files.
+
+    `read` returns a file's contents by hash, or None if this node does not have it.
+    """
     contents: list[bytes] = []
     names: list[bytes] = []
     free_bytes = MAX_FILE_CHUNK_BYTES

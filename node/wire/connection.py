@@ -39,7 +39,7 @@ PROBE_POLL_SECONDS: Final = 0.05
 """How often `Connection.probe` checks whether the peer has sent anything."""
 
 SURELY_WAITED_SECONDS: Final = 0.0002
-"""If receiving a frame took at least this long, the reader must have yielded to other tasks meanwhile."""
+"""If receiving a frame took at least this long, the receiving task must have let other asyncio tasks run."""
 
 _SEND_ERRORS: Final = (ConnectionError, aiohttp.ClientError)
 
@@ -79,7 +79,10 @@ class Connection:
         self._queue: deque[bytes] = deque()
         self._queued_bytes = 0
         self._waited_seconds = 0.0
-        """Time spent waiting for frames. Ping timeouts use it, so our own delays never count against the peer."""
+        """Total time spent waiting for the peer's frames.
+
+        Ping timeouts are measured in it, so that this node's own delays never count against the peer.
+        """
         self._waited_before_ping = 0.0
         self._listens_since: float | None = None
         self._last_wait_seconds = 0.0
@@ -181,7 +184,11 @@ class Connection:
             self._check_open()
 
     def offer(self, message: Message) -> bool:
-        """Queue a message only if the queue is empty and `send` would neither wait nor raise. Return whether it did."""
+        """Queue a message if that is possible without waiting, and return whether it was queued.
+
+        It is not queued if other frames are waiting, its rate limit is reached, it is invalid, or the
+        connection has ended.
+        """
         if self._failure is not None or self._queued_bytes:
             return False
         now = time.monotonic()
@@ -213,7 +220,10 @@ class Connection:
             raise self._fail(self._slow_reader()) from None
 
     async def probe(self, seconds: float) -> None:
-        """Ping the peer, and drop the connection if no frame arrives within `seconds` of time spent reading."""
+        """Ping the peer, and drop the connection if no frame arrives within `seconds`.
+
+        Only time during which this node is reading from the connection counts.
+        """
         try:
             if not self.session.awaits_pong:
                 self._waited_before_ping = self._waited_seconds

@@ -101,7 +101,7 @@ class HandshakeError(WireError):
 
 
 class WrongNetwork(HandshakeError):
-    """The peer belongs to another network (32-byte ids `expected` and `got`)."""
+    """The peer belongs to another network. `expected` is this node's network id, and `got` is the peer's."""
 
     def __init__(self, *, expected: bytes, got: bytes) -> None:
         super().__init__(
@@ -113,7 +113,7 @@ class WrongNetwork(HandshakeError):
 
 
 class VersionMismatch(HandshakeError):
-    """The two nodes have no wire protocol version in common. Each range is (lowest, highest)."""
+    """The two nodes have no wire protocol version in common. Each node's versions are given as (lowest, highest)."""
 
     def __init__(self, *, expected: tuple[int, int], got: tuple[int, int]) -> None:
         super().__init__(

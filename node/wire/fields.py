@@ -28,7 +28,7 @@ class Field(Protocol):
 
     @property
     def max_items(self) -> int:
-        """Most elements in any array within the field."""
+        """Maximum number of elements in any array within the field."""
 
     @property
     def depth(self) -> int:
@@ -178,7 +178,7 @@ class Text:
 
 @dataclass(frozen=True, slots=True)
 class Flag:
-    """A boolean."""
+    """The type of a wire message field whose value is a boolean."""
 
     max_items: ClassVar[int] = 0
     depth: ClassVar[int] = 0
@@ -285,7 +285,10 @@ def take_fields(cls: type[Any], value: object, name: str) -> Any:
 
 
 def _prefix(size: int) -> int:
-    """Return the size of MessagePack's length prefix for a byte string. Text under 32 bytes needs one less."""
+    """Return the size of MessagePack's length prefix for a byte string of `size` bytes.
+
+    It is also an upper bound for text, whose prefix is one byte shorter below 32 bytes.
+    """
     if size < 1 << 8:
         return 2
     return 3 if size < 1 << 16 else _LENGTH_BYTES

@@ -103,7 +103,11 @@ class Timeouts:
     connect_seconds: float = 10.0
     """Time allowed for the TCP connection, TLS and the WebSocket upgrade together, when dialling a peer."""
     handshake_seconds: float = 10.0
-    """Time allowed for a peer to prove its identity, from accepting its socket or finishing our upgrade."""
+    """Time allowed for a peer to prove its identity.
+
+    For an inbound connection it starts when the socket is accepted, and for an outbound one after the
+    WebSocket upgrade.
+    """
     ping_interval_seconds: float = 30.0
     """Time between pings. No new ping is sent while one is unanswered."""
     pong_seconds: float = 120.0
@@ -122,9 +126,9 @@ class ConnectionLimits:
 
     max_inbound: int = MAX_INBOUND
     max_pending_inbound: int = MAX_PENDING_INBOUND
-    """Most inbound sockets that are still in the handshake, in addition to `max_inbound` authenticated ones."""
+    """Maximum number of inbound sockets that are still in the handshake. They do not count towards `max_inbound`."""
     max_pending_per_source: int = MAX_PENDING_PER_SOURCE
-    """Most inbound sockets from one network group that are still in the handshake."""
+    """Maximum number of inbound sockets in the handshake from one address range, such as an IPv4 /16."""
     send_queue_bytes: int = SEND_QUEUE_BYTES
 
 

@@ -46,7 +46,7 @@ class Service(IntFlag):
     BODIES = 1
     """The node serves the body of every block from the `pruned_below` height in its `Status` onwards."""
     RELAY = 2
-    """Relays statements and blocks."""
+    """The node relays statements and blocks to its peers."""
 
 
 class Missing(IntEnum):
@@ -55,7 +55,7 @@ class Missing(IntEnum):
     BODY = 0
     STATEMENT = 1
     LEAVES = 2
-    """The reply to a `GetLeaves` for an unknown block. Since wire version 3."""
+    """The block whose statement hashes were requested with `GetLeaves` is unknown. Since wire version 3."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,7 +106,7 @@ class Pong:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """The sender's best chain. It is sent after the handshake and after significant changes."""
+    """A message that describes the sender's best chain. It is sent after the handshake and after significant changes."""
 
     tip_hash: Hash
     height: U64
@@ -147,7 +147,10 @@ class GetHeaders:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Headers:
-    """Signed headers (224 bytes each) in ascending order. Fewer than the limit means that there are no more."""
+    """The reply to GetHeaders: signed block headers (224 bytes each) in ascending order.
+
+    A reply with fewer than the maximum number of headers means that the sender has no more.
+    """
 
     sealed_headers: Annotated[tuple[bytes, ...], Packed(limits.SEALED_HEADER_BYTES, limits.MAX_HEADERS)]
 
@@ -215,7 +218,11 @@ class GetLeaves:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Leaves:
-    """The hashes of all statements in a block, which can be checked with `byte_count` against its body root."""
+    """The reply to GetLeaves: the hashes of all statements in a block.
+
+    Together with `byte_count`, the total size of the statements, they can be checked against the body root in
+    the block's header.
+    """
 
     block_hash: Hash
     byte_count: U64
@@ -267,7 +274,7 @@ class Address:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Addresses:
-    """Answer to GetAddresses."""
+    """The reply to GetAddresses: addresses of nodes that accept connections."""
 
     addresses: Annotated[tuple[Address, ...], Rows(Address, limits.MAX_ADDRESSES)]
 
@@ -367,7 +374,7 @@ class MessageSpec:
     max_bytes: int
     """Size limit of the whole frame, including the type byte."""
     per_minute: int
-    """Most messages of this type accepted per minute on one connection. This is also the burst size."""
+    """Maximum number of messages of this type accepted per minute on one connection. This is also the burst size."""
     replies: tuple[type[Message], ...]
     """The message types that can answer this one. Each request gets exactly one reply."""
     phase: Phase

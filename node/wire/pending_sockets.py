@@ -16,7 +16,7 @@ class PendingSockets:
     """Allocates slots to inbound sockets that are still in the handshake. Each slot has a ticket number."""
 
     def __init__(self, *, total: int, per_source: int) -> None:
-        """Allow at most `total` sockets, and at most `per_source` from one network group."""
+        """Allow at most `total` sockets in the handshake, and `per_source` from one address range (such as a /16)."""
         self._total = total
         self._per_source = per_source
         self._groups: dict[int, str] = {}
@@ -26,7 +26,11 @@ class PendingSockets:
         return len(self._groups)
 
     def admit(self, host: str) -> tuple[int | None, int | None]:
-        """Return (ticket for the new socket or None if refused, ticket of a socket to evict for it or None)."""
+        """Request a handshake slot for a new socket from `host`, and return (ticket, evicted).
+
+        `ticket` is the number that identifies the new slot, or None if the socket is refused. `evicted` is
+        the ticket of a socket that the caller must close to make space, or None.
+        """
         group = network_group(host)
         counts = Counter(self._groups.values())
         if counts[group] >= self._per_source:

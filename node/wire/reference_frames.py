@@ -16,7 +16,7 @@ from ...consensus.base.signing import LedgerKey, Purpose, verify_signature
 from .object_frames import join_objects, split_objects
 
 REFERENCES_MAX: Final = 64
-"""Most reference images in one request."""
+"""Maximum number of reference images (reduced copies of registered images) in one upload request."""
 
 _TAG: Final = "facechain/references/v1"
 _KEY_BYTES: Final = 32
@@ -24,13 +24,18 @@ _HEAD_BYTES: Final = _KEY_BYTES + 64
 
 
 def sign_references(key: LedgerKey, network_id: bytes, references: Mapping[bytes, bytes]) -> bytes:
-    """Return a signed request body for the reference images, which are keyed by the file hash of their original."""
+    """Return a signed request body that uploads reference images, which are reduced copies of registered images.
+
+    `references` maps the file hash of each registered image to its reduced copy.
+    """
     frames = join_objects(digest + data for digest, data in references.items())
     return key.public + key.sign(Purpose.API, network_id, tagged_hash(_TAG, frames)) + frames
 
 
 def read_references(body: bytes, network_id: bytes, *, max_bytes: int) -> tuple[bytes, dict[bytes, bytes]]:
-    """Verify a request body, and return the signer's public key and the reference images keyed by file hash.
+    """Verify an upload of reference images (reduced copies of registered images).
+
+    Return the signer's public key, and the reference images keyed by the file hash of their originals.
 
     Raises:
         DecodeError: the signature is not valid, or a limit is exceeded.

@@ -42,7 +42,7 @@ SHORTEST_WAIT_SECONDS: Final = 0.001
 _ANSWERS: Final[Mapping[type[Message], tuple[type[Message], ...]]] = MappingProxyType(
     {reply: tuple(row.message for row in MESSAGES if reply in row.replies) for reply in REPLIES}
 )
-"""The requests that each reply can answer."""
+"""Maps each type of reply message to the types of request that it can answer."""
 
 _MISSING_FROM: Final[Mapping[Missing, type[Message]]] = MappingProxyType(
     {Missing.BODY: GetBody, Missing.STATEMENT: GetStatements, Missing.LEAVES: GetLeaves}
@@ -69,7 +69,10 @@ class TokenBucket:
         return True
 
     def seconds_until_next(self, now: float) -> float:
-        """Return how long until `take` succeeds, at least `SHORTEST_WAIT_SECONDS`; 0 when it would now."""
+        """Return the seconds until a token is available, or 0 if one is now.
+
+        Any wait is at least `SHORTEST_WAIT_SECONDS`.
+        """
         self._fill(now)
         if self._tokens >= 1.0:
             return 0.0

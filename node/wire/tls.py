@@ -30,7 +30,7 @@ _NOT_AFTER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 
 
 class TlsError(Exception):
-    """The certificate file cannot be used; the message says what to do."""
+    """The node's TLS certificate file cannot be used. The message says what to do."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

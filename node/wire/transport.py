@@ -171,7 +171,7 @@ class Listener:
             total=limits.max_pending_inbound, per_source=limits.max_pending_per_source
         )
         self._admissions: dict[int, asyncio.Task[None]] = {}
-        """The task of each socket that is still in the handshake, keyed by its `PendingSockets` ticket."""
+        """The task of each socket that is still in the handshake, keyed by the number of its `PendingSockets` slot."""
         self._connections: set[Connection] = set()
         self._socket: socket.socket | None = None
         self._server: web.Server | None = None
