@@ -44,7 +44,7 @@ class Commitments:
         self._lock = Lock()
 
     def batches_of(self, chain: ChainReader, code: bytes) -> tuple[Place, ...]:
-        """Return the positions of the batches that may contain an image with this watermark, oldest first."""
+        """Return the positions of the batches that may contain an image with the watermark `code`, oldest first."""
         beginning, index = split_code(code)
         with self._lock:
             self._follow(chain)
@@ -84,7 +84,10 @@ def _index_range(records: Records) -> tuple[int, int]:
 
 
 def records_with(records: Records, code: bytes) -> Iterator[int]:
-    """Yield the indexes of the records whose generator index equals that in the watermark `code`."""
+    """Yield the positions in `records` of the images that have the image number given in the watermark `code`.
+
+    That number is the *generator index*, which a generator assigns to each image that it makes.
+    """
     wanted = split_code(code)[1].to_bytes(INDEX_BYTES, "big")
     at = records.packed.find(wanted, INDEX_AT)
     while at >= 0:

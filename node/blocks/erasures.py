@@ -107,7 +107,7 @@ class ErasureIndex:
             return dict(self._by_batch.get(batch, {}))
 
     def since(self, chain: Blocks, known: int) -> list[SignedErasure]:
-        """Return the requests in the order in which they were found, without the first `known`."""
+        """Return the chain's erasure requests in order of discovery, skipping the first `known` of them."""
         with self._lock:
             self._catch_up(chain)
             return self._requests[known:]

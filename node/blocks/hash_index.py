@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from .hash_segment import Segment
 
 INDEXED_HASHES_MAX: Final = 16_000_000
-"""Most hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
+"""Maximum number of hashes indexed in memory, which takes 1.5 GB. Further hashes are scanned in the store."""
 
 SEGMENT_HASHES_MIN: Final = 16_384
-"""Fewest new hashes for which an in-memory segment is built. Until then they are scanned in the store."""
+"""Minimum number of new hashes for which an in-memory segment is built. Until then they are scanned in the store."""
 
 SEGMENT_GROWTH: Final = 4
-"""A segment is merged with newer ones unless it is this many times as large, so there are few."""
+"""Minimum size ratio of an in-memory index segment to the next newer one. Below it, the two are merged."""
 
 
 class HashIndex:
@@ -42,9 +42,10 @@ class HashIndex:
         return sum(len(segment.hashes) for segment in self._segments)
 
     def search(self, chain: ChainReader, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int]:
-        """Return up to `limit` distinct nearest images, and the total number of hashes searched.
+        """Return up to `limit` images nearest to the `wanted` hashes by Hamming distance, each image once.
 
-        The call blocks, and takes longest when it has to extend the index.
+        The second result is the number of hashes searched. The call blocks, and takes longest when it has to
+        extend the index.
         """
         # While one thread indexes, the others scan what is missing.
         if self._updating.acquire(blocking=False):
@@ -61,7 +62,7 @@ class HashIndex:
         return list(nearest.values())[:limit], scanned + sum(segment.count for segment in segments)
 
     def _segments_on(self, chain: ChainReader) -> tuple[Segment, ...]:
-        """Return the segments, trimmed to the blocks that are on `chain`."""
+        """Return the index's in-memory segments (ranges of blocks), trimmed to the blocks that are on `chain`."""
         kept = []
         for segment in self._segments:
             part = segment.on(chain)
@@ -91,7 +92,10 @@ def _next_height(segments: Sequence[Segment]) -> int:
 
 
 def _new_blocks(chain: ChainReader, first_height: int, hashes_max: int) -> tuple[int, int]:
-    """Return the last height and the hash count of the blocks from `first_height` that fit into `hashes_max`."""
+    """Take blocks from `first_height` up while they have at most `hashes_max` perceptual hashes in total.
+
+    Returns the height of the last block taken, and their number of hashes.
+    """
     last_height, count = first_height, 0
     for height, batches in groupby(chain.looks(first_height), key=lambda batch: batch[0].height):
         more = sum(len(column) for _, column in batches) // HASH_BYTES

@@ -16,7 +16,7 @@ from .likeness import Near, Wanted, scan
 from .multi_index import Hashes, MultiIndex
 
 TABLES_FROM_HASHES: Final = 131_072
-"""Fewest hashes for which a segment builds a `MultiIndex`. Below this, a linear scan is as fast."""
+"""Minimum number of hashes for which a segment builds a `MultiIndex`. Below this, a linear scan is as fast."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,7 +25,10 @@ class Segment:
 
     first_height: int
     anchors: tuple[tuple[int, bytes | None], ...]
-    """Height and hash of the segment's last valid block, then of earlier ones at doubling distances, to detect forks."""
+    """(height, hash) of sample blocks, used to find how much of the segment a reorganisation has left valid.
+
+    The first is the segment's last valid block, and earlier ones follow at doubling distances.
+    """
     count: int
     """Number of valid rows in `hashes`. After a reorganisation, the rows beyond it are stale."""
     hashes: Hashes
@@ -37,7 +40,7 @@ class Segment:
 
     @classmethod
     def read(cls, chain: ChainReader, first_height: int, last_height: int, count: int) -> Self:
-        """Load and index a range of blocks, which hold `count` hashes."""
+        """Load and index the perceptual hashes of a range of blocks. `count` is the number of hashes in them."""
         octets = np.empty(count * HASH_BYTES, np.uint8)
         heights, statements, first_rows, filled = array("q"), array("I"), array("I"), 0
         for place, column in chain.looks(first_height):
@@ -77,7 +80,10 @@ class Segment:
         return None
 
     def nearest(self, wanted: Sequence[Wanted], limit: int) -> list[Near]:
-        """Return matches that include the `limit` nearest images. An image may appear more than once."""
+        """Return matches that include this segment's `limit` images nearest to `wanted` by Hamming distance.
+
+        The list may be longer than `limit`, and an image may appear more than once.
+        """
         found: list[tuple[int, int, int]] = []
         scanned: list[int] = []
         for number, item in enumerate(wanted):

@@ -139,7 +139,7 @@ def references(item: Checked) -> tuple[bytes, ...]:
 
 
 def batch_references(batch: BatchHeader) -> tuple[bytes, ...]:
-    """Return the ids of the model, clustering and filter stages that a batch references."""
+    """Return the ids of the provenance stages (model, clustering and filter) that a batch references."""
     named = (item for item in (batch.model, batch.clustering, batch.filter) if item != ABSENT)
     return tuple(dict.fromkeys(named))
 
@@ -168,7 +168,10 @@ def delete_index(writer: Writer, height: int, block_hash: bytes, checked: Sequen
 
 
 def picked(statements: Sequence[Statement | None], place: Place) -> Statement | None:
-    """Return the statement at `place` from its block's `statements`. Raises RowDamaged if the index is too high."""
+    """Return the statement at `place` from its block's `statements`, or None if it was pruned.
+
+    Raises RowDamaged if the block has no statement at that position.
+    """
     if place.index >= len(statements):
         raise RowDamaged(f"statement {place.index} of block {place.height}", f"{len(statements)} statements")
     return statements[place.index]
@@ -289,7 +292,7 @@ class ChainReader:
         return self._erasures.of_batch(self, batch)
 
     def statement(self, statement: bytes) -> tuple[Place, Statement] | None:
-        """Return a confirmed statement by id."""
+        """Return the position and contents of the statement with this id, or None if it is unconfirmed or pruned."""
         place = self.place_of(statement)
         found = None if place is None else self.statement_at(place)
         return None if place is None or found is None else (place, found)
@@ -318,7 +321,10 @@ class ChainReader:
         return tuple(RecordPlace.decode(place) for place in found)
 
     def looks(self, first_height: int = 0) -> Iterator[tuple[Place, bytes]]:
-        """Yield the position and concatenated perceptual hashes of each batch with any, from `first_height` up."""
+        """Yield each batch's position and its images' concatenated perceptual hashes, from `first_height` up.
+
+        Batches without perceptual hashes are skipped.
+        """
         rows = self.reader.scan(Table.LOOKS, start=height_key(first_height))
         return ((Place.decode(key), column) for key, column in rows)
 

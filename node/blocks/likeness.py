@@ -47,9 +47,10 @@ def find_near(
     limit: int,
     scanned_max: int | None = None,
 ) -> tuple[list[Near], int, bool]:
-    """Scan batches' perceptual hashes for the `limit` nearest images.
+    """Scan batches' perceptual hashes for the `limit` images nearest to `wanted` by Hamming distance.
 
-    Returns the matches, the number of hashes compared, and False if `scanned_max` ended the scan early.
+    `columns` gives each batch's position and concatenated hashes. The scan stops after about `scanned_max`
+    hashes. Returns the matches, the number of hashes compared, and whether all batches were scanned.
     """
     best: list[Near] = []
     scanned, is_complete = 0, True
@@ -70,7 +71,10 @@ def find_near(
 
 
 def scan(hashes: NDArray[np.uint64], wanted: Sequence[Wanted], limit: int) -> list[tuple[int, int, int]]:
-    """Return (distance, row, query index) for the `limit` nearest of `hashes`, an array of shape (n, 4)."""
+    """Find the `limit` rows of `hashes` that are nearest to the `wanted` hashes by Hamming distance.
+
+    `hashes` has the shape (n, 4). Each match is returned as (distance, row, index into `wanted`).
+    """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     best: list[tuple[int, int, int]] = []
@@ -84,7 +88,7 @@ def scan(hashes: NDArray[np.uint64], wanted: Sequence[Wanted], limit: int) -> li
 
 
 def _near(held: Sequence[tuple[Place, bytes]], wanted: Sequence[Wanted], limit: int) -> Iterator[Near]:
-    """Yield the `limit` nearest images among the perceptual hashes of the given batches."""
+    """Yield the `limit` images nearest to `wanted` by Hamming distance, among the batches in `held`."""
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     hashes = np.frombuffer(b"".join(column for _, column in held), dtype=np.uint64).reshape(-1, _WORDS)
@@ -98,7 +102,10 @@ def _near(held: Sequence[tuple[Place, bytes]], wanted: Sequence[Wanted], limit: 
 def _compare(
     hashes: NDArray[np.uint64], wanted: Sequence[Wanted]
 ) -> tuple[NDArray[np.uint16], NDArray[np.int16]]:
-    """Return each hash's distance to its closest matching query, and that query's index (-1 if none matches)."""
+    """Return each hash's Hamming distance to the closest `wanted` hash, and the index of that one.
+
+    The index is -1 where no `wanted` hash is within its own `max_distance`.
+    """
     import numpy as np  # noqa: PLC0415 - loaded at the first search
 
     words = np.ascontiguousarray(hashes.T)

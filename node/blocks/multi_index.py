@@ -38,7 +38,7 @@ class MultiIndex:
         self._rows = np.empty((TABLES, count), np.uint32)
         """For each table, the row numbers of the hashes, sorted by key."""
         self._starts = np.zeros((TABLES, (1 << self._bits) + 1), np.uint32)
-        """Where each bucket starts in `_rows`, flattened."""
+        """For each table and key value, the offset in the flattened `_rows` where the hashes with that key start."""
         for table in range(TABLES):
             self._fill(table)
 
@@ -52,7 +52,7 @@ class MultiIndex:
         np.copyto(self._rows[table], keys, casting="unsafe")
 
     def _keys(self, hashes: Hashes, table: int) -> NDArray[np.int64]:
-        """Return the key of each hash in a table; no two tables share a bit."""
+        """Return the bits of each hash that serve as its key in look-up table number `table`."""
         word, part = divmod(table, KEYS_PER_WORD)
         keys = hashes[:, word] >> np.uint64(part * KEY_BITS_MAX)
         keys &= np.uint64((1 << self._bits) - 1)

@@ -12,7 +12,7 @@ from typing import Final
 from ...consensus.block import Block, Body, SealedHeader
 
 HELD_BODY_BYTES: Final = 32 * 2**20
-"""Most bytes of bodies that one chain update keeps in memory. Further bodies are loaded on demand."""
+"""Maximum number of bytes of bodies that one chain update keeps in memory. Further bodies are loaded on demand."""
 
 ReadBlock = Callable[[bytes], Block]
 """A function that loads a block by hash, and raises StoreDamaged if it is missing."""

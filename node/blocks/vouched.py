@@ -22,7 +22,10 @@ Endorsed = tuple[int, bytes, frozenset[bytes]]
 
 
 def vouched_blocks(chain: ChainReader, *, newest: int | None = None) -> Iterator[Endorsed]:
-    """Yield the blocks that have checkpoint votes, lowest first. With `newest`, yield that many, highest first."""
+    """Yield the blocks that administrators voted for as checkpoints, lowest first.
+
+    If `newest` is given, yield only that many of the highest blocks, highest first.
+    """
     start = ENDORSEMENTS_PREFIX
     rows = chain.reader.scan(
         Table.PARAMETERS, start=start, stop=prefix_stop(start), reverse=newest is not None, limit=newest
@@ -56,7 +59,7 @@ def votes_above(chain: ChainReader, height: int, block_hash: bytes) -> Iterator[
 
 
 def changed_quorums(chain: ChainReader) -> dict[int, int]:
-    """Return every change of the administrators' quorum, as a map from the height where it took effect."""
+    """Return every change of the administrators' quorum, as {height at which it took effect: new quorum}."""
     start = proposal_key(b"")
     rows = chain.reader.scan(Table.ROLES, start=start, stop=prefix_stop(start))
     entries = (ProposalEntry.decode(value) for _, value in rows)

@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from .state import ChainState
 
 BLOCKS_MAX: Final = 32
-"""Most blocks that are mined in a row before they are written."""
+"""Maximum number of blocks that are mined in a row before they are written."""
 STATEMENTS_MAX: Final = 128
-"""Most statements in a series of unwritten blocks, because a mined block waits while they are selected.
+"""Maximum number of statements in a series of unwritten blocks, because a mined block waits while they are selected.
 
 Networks with larger blocks write each block at once.
 """
@@ -44,12 +44,12 @@ class Ahead:
         self._changes: list[Overlay] = []
         """The state changes of each unwritten block."""
         self._waiting: Sequence[Statement] = ()
-        """Statements selected for the following blocks, in order."""
+        """Mempool statements that were selected for the next unwritten blocks, in order."""
 
     def template(self, before: Template, sealed: SealedHeader, *, now_ms: int) -> Template | None:
-        """Return the template that follows `before`, which was just mined with the header `sealed`.
+        """Return the next block template, built on the template `before` that was just mined as header `sealed`.
 
-        Returns None if the unwritten blocks must be written first.
+        Returns None if the blocks mined so far must be written to the store first.
         """
         chain = self._chain
         blocks = min(BLOCKS_MAX, STATEMENTS_MAX // chain.params.max_statements)
@@ -95,7 +95,7 @@ class Ahead:
         return template if template.body.statements else None
 
     def _take_statements(self) -> Sequence[Statement]:
-        """Remove and return as many of the selected statements as fit into one block."""
+        """Remove from the queue of selected mempool statements as many as fit into one block, and return them."""
         params, sizes = self._chain.params, Counter[bytes]()
         count = 0
         for statement in self._waiting[: params.max_statements]:

@@ -15,7 +15,10 @@ from .votes import BlockPlace
 
 
 class Calling:
-    """Evaluates the switch to a checkpoint, and caches the result because every peer message asks for it."""
+    """Decides whether the node must switch branch to reach a checkpoint.
+
+    The result is cached, because it is needed for every peer message.
+    """
 
     def __init__(self, tree: BlockTree, max_reorg: int) -> None:
         """`max_reorg` is the deepest reorganisation that the operator allows, in blocks."""
@@ -24,9 +27,9 @@ class Calling:
         self._last: tuple[object, Call | None] = (None, None)
 
     def look(self, final: BlockPlace | None, lowest_fork: int) -> Call | None:
-        """Return the switch needed to reach the checkpoint `final`, or None if none is needed.
+        """Return the change of branch needed to reach the checkpoint `final`, or None if none is needed.
 
-        The switch is marked as refused if it would fork below the height `lowest_fork`.
+        It is marked as refused if the branch forks below the height `lowest_fork`.
         """
         if final is None:
             return None
@@ -53,7 +56,10 @@ class Calling:
         return Call(block_hash=node.hash, node=node, is_away=is_away, is_refused=is_refused)
 
     def refused(self, final: BlockPlace | None, lowest_fork: int) -> tuple[HeaderNode, ...]:
-        """Return the checkpoint's header if the node refuses to switch to it, otherwise an empty tuple."""
+        """Return the header of the checkpoint `final` if this node refuses to switch to its branch.
+
+        The result is a tuple of that one header, or empty if there is no such refusal.
+        """
         call = self.look(final, lowest_fork)
         return () if call is None or call.node is None or not call.is_refused else (call.node,)
 
@@ -64,7 +70,7 @@ class Calling:
 
 
 def best_end(node: HeaderNode | None) -> HeaderNode | None:
-    """Return the descendant of `node`, or `node` itself, that has the most work and all its bodies.
+    """Return the block with the most work among `node` and its descendants whose bodies have all arrived.
 
     Returns None while the body of `node` or of an ancestor is missing.
     """

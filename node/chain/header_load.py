@@ -95,7 +95,7 @@ def _child_of(node: HeaderNode) -> str:
 
 
 def _checked_header(row: bytes | None, block_hash: bytes, flags: Container[int]) -> bytes:
-    """Check the hash and flags of a stored header row, and return its 160 header bytes."""
+    """Return the 160 header bytes of a stored row, after checking its hash and that its flag byte is in `flags`."""
     header = (row or b"")[:HEADER_BYTES]
     if row is None or len(row) != ROW_BYTES or row[-1] not in flags or sha256(header) != block_hash:
         got = "nothing" if row is None else f"hash {sha256(header).hex()} and flags {row[-1:].hex()}"

@@ -67,7 +67,7 @@ class Intake:
             self.orphans.keep(statement, references(Checked(statement, statement.decode_payload())))
 
     def _is_authentic(self, statement: Statement, tip: Tip) -> bool:
-        """Return whether the statement is well formed and signed by a key with a role. Other rules come later."""
+        """Return whether a statement is well formed and signed by a key with a role. No other rule is checked."""
         if not tip.state.roles_at(statement.author, tip.height + 1):
             return False
         try:

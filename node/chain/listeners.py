@@ -39,7 +39,7 @@ class Slot(Generic[P]):
     """A descriptor that lets callers set one listener by assignment. New code uses `Listeners.subscribe`."""
 
     def __init__(self, listeners: str) -> None:
-        """`listeners` is the name of the owner's attribute that contains the :class:`Listeners`."""
+        """`listeners` names the attribute that contains the :class:`Listeners` on the object that has this slot."""
         self._listeners = listeners
 
     def __get__(self, owner: Any, kind: type[Any] | None = None) -> Callable[P, None]:

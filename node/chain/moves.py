@@ -30,7 +30,7 @@ class Moves:
         self._held = HeldBodies(read)
 
     def __bool__(self) -> bool:
-        """Return whether any connected or disconnected block remains after cancelling out."""
+        """Return whether the accumulated tip changes leave any block connected or disconnected overall."""
         return bool(self.disconnected or self.connected)
 
     def add(self, disconnected: Sequence[Block], connected: Sequence[Block]) -> None:

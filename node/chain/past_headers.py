@@ -128,11 +128,14 @@ class OldHeaders:
         return tree.tip.height >= max(tree.active.first + self.keep, self._evicted_at) + self.keep
 
     def marks(self, tree: BlockTree) -> list[Mark]:
-        """Return the chainwork rows to store before :meth:`forget`. Pending side blocks must be stored by then too."""
+        """Return the cumulative-work rows that must be stored before :meth:`forget` evicts old headers.
+
+        The caller must also store any unwritten side-branch blocks before that eviction.
+        """
         return due_marks(tree, self.keep) if self.are_due(tree) else []
 
     def forget(self, tree: BlockTree) -> tuple[bytes, ...]:
-        """Evict old headers if that is due, and return the hashes of those that were on side branches."""
+        """Evict old headers from memory if enough have accumulated. Return the evicted side-branch hashes."""
         if not self.are_due(tree):
             return ()
         self._evicted_at = tree.tip.height

@@ -52,7 +52,7 @@ class ReorgCounts:
     blocks: int = 0
     """Total number of blocks disconnected."""
     deepest: int = 0
-    """Most blocks disconnected by one reorganisation."""
+    """Maximum number of blocks disconnected by one reorganisation."""
     deep: int = 0
     """Number of reorganisations that were deep enough to raise an alarm."""
     refused_forks: int = 0
@@ -104,7 +104,7 @@ class ReorgWatch:
             )
 
     def look(self) -> None:
-        """Raise an alarm for each newly refused fork. Call this after blocks have been added."""
+        """Raise an alarm for each new, better branch that this node refuses to follow. Call it after adding blocks."""
         present = {self._first_above_fork(node): node for node in self._chain.refused_candidates()}
         fresh = [(first, node) for first, node in present.items() if first.hash not in self._forks]
         self._forks = {first.hash for first in present}

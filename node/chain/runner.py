@@ -58,9 +58,9 @@ PROBE_BYTES = 2**20
 """Size of the test write that a failed store must accept to count as recovered: enough for one statement."""
 
 AT_ONCE_MAX: Final = 4
-"""If blocks have at most this many statements, the event loop builds follow-up templates itself.
+"""Maximum `max_statements` (per block) at which the event loop itself builds templates on just-mined blocks.
 
-Handing the work to the writer thread would take as long.
+For such small blocks, handing the work to the writer thread would take as long as doing it.
 """
 
 _log = logging.getLogger(__name__)
@@ -291,7 +291,10 @@ class ChainRunner:
             self.blocks_taken.tell()
 
     def _report_tolerated_error(self) -> None:
-        """Report a store error that the chain state tolerated, so that a full disk is noticed at the first write."""
+        """Record as a store failure any error that `ChainState` caught without interrupting its work.
+
+        A full disk is thus noticed at the first failed write.
+        """
         error, self.chain.passed_over = self.chain.passed_over, None
         if error is not None:
             self.note_trouble(error)

@@ -61,7 +61,10 @@ class Marks:
 
 @contextmanager
 def sound(place: str) -> Iterator[None]:
-    """Convert decoding and state-tree errors in the `with` block into `StoreUnsound` for `place`."""
+    """Convert decoding and state-tree errors in the `with` block into `StoreUnsound`.
+
+    `place` names the stored item that is being read, for the error message.
+    """
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:

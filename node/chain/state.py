@@ -60,19 +60,19 @@ from .votes import Votes
 from .waiting import Waiting
 
 PENDING_BYTES_MAX = 64 * 2**20
-"""Most bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
+"""Maximum number of bytes of unconnected block bodies kept in memory. Beyond this they are flushed to the store."""
 
 MOVE_BYTES_MAX = 4 * 2**20
 """Pending bodies beyond this size are flushed before a reorganisation, to keep its transaction small."""
 
 GROUP_BLOCKS_MAX = 256
-"""Most blocks that one transaction connects during catch-up."""
+"""Maximum number of blocks that one transaction connects during catch-up."""
 
 GROUP_BYTES_MAX = 16 * 2**20
-"""Most bytes of pending bodies that one transaction connects during catch-up, so that it stays short."""
+"""Maximum number of bytes of pending bodies that one transaction connects during catch-up, so that it stays short."""
 
 HEADERS_WAITING_MAX = 200_000
-"""Most headers kept without a body. Beyond this, those of branches with less work than the tip are dropped."""
+"""Maximum number of headers kept without a body. Beyond it, those with less work than the tip are dropped."""
 
 _log = logging.getLogger(__name__)
 
@@ -208,7 +208,7 @@ class ChainState(ChainReading):
 
     @property
     def call(self) -> Call | None:
-        """The pending switch to a checkpoint off the active chain, or None if there is none or it is refused."""
+        """The change of branch needed to reach a checkpoint, or None if none is needed or this node refuses it."""
         call = self._switch.look(self.votes.final, self.lowest_fork)
         return None if call is None or call.is_refused else call
 
@@ -450,9 +450,9 @@ class ChainState(ChainReading):
         self.keep_refusal(found.node.hash, self.mark_refused(found))
 
     def mark_refused(self, found: InvalidBlock) -> SealedHeader | None:
-        """Mark a block and its descendants as invalid in memory; return the header if it is not stored yet.
+        """Mark a block and its descendants as invalid in memory. Return its header if unstored, else None.
 
-        :meth:`keep_refusal` makes it durable; without that the block is merely tried again after a restart.
+        Pass the result to :meth:`keep_refusal`, or the block is validated again after a restart.
         """
         block = self.waiting.blocks.get(found.node.hash)
         for node in self.tree.mark_invalid(found.node):

@@ -51,7 +51,7 @@ class TemplateBase:
     versions: Container[int] = SUPPORTED_VERSIONS
     """Protocol versions that this node knows."""
     records: RunSource | None = None
-    """The record index up to the parent, needed if the block has to merge sorted runs."""
+    """The index of image registrations up to the parent block. Needed if this block merges parts of that index."""
 
     def transition(self, producer: bytes | None = None) -> Transition:
         """Start the state transition of the next block. `producer` is the key that will sign it, if known."""

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 GIVEN_WAY_MAX: Final = 4
-"""Most times that a task with statements lets waiting blocks take the lock first."""
+"""Maximum number of times that a task adding statements lets tasks adding blocks take the write lock first."""
 
 
 class Turns:

@@ -23,10 +23,10 @@ from ..blocks.vouched import votes_above, vouched_blocks
 from ..store.errors import StoreError
 
 VOTES_EACH: Final = 16
-"""Most votes kept per administrator. Those for the highest blocks are kept."""
+"""Maximum number of votes kept per administrator. Those for the highest blocks are kept."""
 
 BLOCKS_SEARCHED_MAX: Final = 1024
-"""Most blocks above a voted-for block that are searched for its votes at start-up."""
+"""Maximum number of blocks above a voted-for block that are searched for its votes at start-up."""
 
 BlockPlace = tuple[int, bytes]
 """The height and hash of a block."""
@@ -99,7 +99,10 @@ class Votes:
         return [item for item in votes_among(statements) if self._is_new(item) and self._is_signed(item)]
 
     def _is_new(self, vote: Statement) -> bool:
-        """Return whether a vote would be kept. This runs first, so that old votes cost no signature check."""
+        """Return whether a checkpoint vote is by an administrator, not yet known and recent enough to be kept.
+
+        This is checked before the signature, because it is cheaper.
+        """
         place = _place(vote)
         if place is None or vote.author not in self._administrators:
             return False
@@ -148,7 +151,10 @@ class Votes:
 
 
 def _votes_for(chain: ChainReader, place: BlockPlace, count: int) -> list[Statement]:
-    """Collect the votes for a block from the blocks above it, until there are `count` or the search limit is hit."""
+    """Collect the checkpoint votes for the block `place` from the blocks above it.
+
+    The search stops once it has `count` votes, or after `BLOCKS_SEARCHED_MAX` blocks.
+    """
     collected: list[Statement] = []
     for votes in islice(votes_above(chain, *place), BLOCKS_SEARCHED_MAX):
         collected += votes

@@ -13,7 +13,7 @@ from ...consensus.base.kv import MissingNode
 from ..store.errors import INTACT, describe_damage
 
 VALUE_HEX_MAX = 80
-"""Most hex digits of a value that an error message shows."""
+"""Maximum number of hex digits of a value that an error message shows."""
 
 ADVICE = "restore a backup, try 'facechain db reindex', or remove the store's folder and sync again"
 
@@ -59,7 +59,10 @@ def shown(value: bytes | None) -> str:
 
 @contextmanager
 def at(place: str) -> Iterator[None]:
-    """Convert validation, decoding and state-tree errors in the `with` block into `StoreDamage` for `place`."""
+    """Convert validation, decoding and state-tree errors in the `with` block into `StoreDamage`.
+
+    `place` names the stored item that is being checked, for the error message.
+    """
     try:
         yield
     except (ConsensusError, MissingNode, ValueError) as error:

@@ -20,7 +20,7 @@ from ..store.schema import BUCKETS, OLDEST_SCHEMA, SCHEMA_KEY, SCHEMA_VERSION, T
 from .damage import MaintenanceRefused
 
 SPARE_MAP_BYTES: Final = 1 << 30
-"""Map space beyond twice the file's size, because a running node may grow the file before the first read."""
+"""Bytes by which LMDB's memory map exceeds twice the data file's size, as a running node may grow the file."""
 ADDED_LATER: Final = frozenset(
     table.value for table in (Table.PRUNED, Table.RUNS, Table.PIXEL_RUNS, Table.FILE_RUNS)
 ) | {Bucket.RECORD_INDEX.value}

@@ -29,7 +29,7 @@ from .replace import compact
 from .verify_index import decoded
 
 KEEP_MIN: Final = 1
-"""Fewest recent blocks that keep their bodies: the tip is never pruned."""
+"""Minimum number of recent blocks that keep their bodies: the tip is never pruned."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -106,7 +106,7 @@ def _drop(start: int, stop: int) -> Callable[[Writer], int]:
 
 
 def _dead_branches(reader: Reader, below: int) -> list[bytes]:
-    """Return the hashes of side-branch blocks that fork too low to be connected after pruning below `below`."""
+    """Return the hashes of side-branch blocks that can never be connected once heights under `below` are pruned."""
     headers = sorted(
         (SealedHeader.decode(row[:-1]) for _, row in reader.scan(Table.HEADERS)), key=lambda item: item.height
     )

@@ -29,7 +29,7 @@ from .progress import STEP_ROWS, Progress, silent
 from .replace import new_file
 
 NAMED_MAX: Final = 20
-"""Most omitted items that the report lists individually."""
+"""Maximum number of omitted items that the report lists individually."""
 
 
 @dataclass(slots=True)

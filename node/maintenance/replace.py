@@ -26,7 +26,10 @@ FILE_MODE: Final = 0o600
 
 @contextmanager
 def new_file(folder: Path) -> Iterator[Path]:
-    """Make an empty folder for a new data file; swap the file in when the block ends without an error."""
+    """Yield an empty folder in which to build a new data file for the store in `folder`.
+
+    If the `with` block ends without an error, the new file is checked and replaces the old one.
+    """
     work = folder / WORK_NAME
     if work.exists():
         shutil.rmtree(work)

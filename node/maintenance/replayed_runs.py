@@ -16,7 +16,7 @@ from ..store.port import Reader
 from ..store.record_runs.trees import rows_of
 
 KEPT_ROWS_MAX: Final = rules.MAX_RUN_ROWS // rules.FAN
-"""Runs with more rows than this are dropped from memory, because eight of them could not be merged."""
+"""Maximum number of rows of a sorted run that stays in memory. Larger runs are unlikely to be merged again."""
 
 
 class ReplayedRuns:

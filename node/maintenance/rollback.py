@@ -108,7 +108,10 @@ def roll_back_store(
 
 
 def _checked_ids(reader: Reader, heights: Iterable[int], wanted: Collection[bytes]) -> set[bytes]:
-    """Return `wanted` as a set. Raises MaintenanceRefused if an id is in neither these blocks nor the mempool."""
+    """Check that each statement id in `wanted` is in the mempool or in a block at one of `heights`.
+
+    Returns the ids as a set. Raises MaintenanceRefused if one is in neither.
+    """
     missing = set(wanted)
     if missing:
         missing -= {item.id for _, item in _mempool_rows(reader)}

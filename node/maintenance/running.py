@@ -94,7 +94,10 @@ def _is_free(descriptor: int) -> bool:
 
 @contextmanager
 def _process(number: int) -> Iterator[int | None]:
-    """Open a pidfd, which stays bound to the process even if its id is reused. Yield None if there is none."""
+    """Yield a Linux pidfd for the process with id `number`, or None if it cannot be opened.
+
+    Unlike a process id, a pidfd cannot come to refer to another process.
+    """
     try:
         descriptor = os.pidfd_open(number) if number else None
     except OSError:

@@ -304,7 +304,10 @@ def _checked_block(imported: _Import, height: int, data: bytes) -> Block:
 
 
 def _write_blocks(writer: Writer, *, blocks: list[Block], with_runs: bool) -> None:
-    """Write blocks and their indexes. `with_runs` is False for a pruned snapshot, which includes the record index."""
+    """Write imported blocks and their index rows to the store.
+
+    `with_runs` also indexes their images by hash. It is False for a pruned snapshot, which brings that index.
+    """
     for block in blocks:
         write_parts(writer, block)
         if with_runs:

@@ -65,7 +65,10 @@ def verify_store(folder: Path, level: Level, progress: Progress = silent) -> Ver
 
 
 def verify_reader(reader: Reader, report: Verification, progress: Progress, *, name: str) -> None:
-    """Run all checks except that of the file's pages on a snapshot of any store. Raises like `verify_store`."""
+    """Run the checks of `db verify` on an open `reader`, and add the results to `report`.
+
+    The LMDB file's pages are not checked, so any store implementation works. Raises like `verify_store`.
+    """
     job = _check_tip(name, reader, report, progress)
     for part in _parts(report.level):
         part(job)

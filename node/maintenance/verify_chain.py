@@ -215,7 +215,10 @@ def _check_signature(job: Job, author: bytes, signature: bytes, statement_id: by
 
 
 def _check_checkpoint(job: Job, named: set[int]) -> None:
-    """Check that the recorded checkpoint height lies between the state's checkpoint and the tip."""
+    """Check the stored height of the highest checkpoint that was ever in force.
+
+    It must be at least that of the ledger state's current checkpoint, and at most that of the tip.
+    """
     value = job.reader.get(Table.META, CHECKPOINT_KEY)
     stored = 0 if value is None else int.from_bytes(value, "big")
     accepted = StateView(job.reader).checkpoint()

@@ -93,7 +93,10 @@ def _header_root(job: Job, block_hash: bytes) -> bytes:
 
 
 def _check_base(job: Job, state: ScratchState, base: int) -> None:
-    """Check the fully rewound state: against the genesis at height 0, otherwise by rebuilding its trees."""
+    """Check the ledger state after it was rewound to `base`, the lowest height that undo data can reach.
+
+    At height 0 it must match the genesis. At any other height, its Merkle trees are rebuilt and compared.
+    """
     place = f"state at height {base}"
     if base == 0:
         delta = genesis_block(job.genesis)[1]

@@ -20,7 +20,10 @@ from math import ceil
 from typing import Final
 
 BACKLOG_SECONDS: Final = 2.5
-"""Target time for confirming the backlog. `BACKLOG_SPACINGS` block intervals apply instead if they are longer."""
+"""Target time in which the chain should confirm the statements that wait in the mempool.
+
+On networks where `BACKLOG_SPACINGS` block intervals take longer, that longer time is the target.
+"""
 BACKLOG_SPACINGS: Final = 2
 OWN_MIN: Final = 32
 """Number of waiting statements that a node's clients are always allowed, before rate-based additions."""
@@ -31,7 +34,11 @@ It is reduced by the statements confirmed in the last `IDLE_SECONDS`, and by tho
 """
 IDLE_SECONDS: Final = 10.0
 CROWD: Final = 4.0
-"""Clients are refused when the whole pool, including relayed statements, reaches this multiple of its target."""
+"""Mempool size at which clients' submissions are refused, as a multiple of the target backlog.
+
+The target backlog is what the chain confirms in a few seconds, but at least `IDLE_STATEMENTS`. Statements
+relayed by peers count towards the size.
+"""
 RESERVE: Final = 0.5
 """Extra capacity reserved for authors with few waiting statements, as a fraction of the node's allowance."""
 RATE_BLOCKS: Final = 6
@@ -55,7 +62,7 @@ class Limits:
     """The current limits on waiting statements, beyond which clients are asked to retry later."""
 
     own: int
-    """Most waiting statements from this node's clients."""
+    """Maximum number of waiting statements from this node's clients."""
     all: int
     """Pool size, including relayed statements, at which this node's clients are refused."""
     retry_seconds: int

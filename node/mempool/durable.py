@@ -203,7 +203,7 @@ class DurableMempool:
     def _settle_rows(self, drops: Iterable[Drop], height: int, *, everything: bool) -> None:
         """Decide for each stored statement that left the pool whether to delete it or when to retry it.
 
-        Rows that are kept only for a reorganisation are examined only if `everything` is set.
+        With `everything`, statements that are stored only in case of a reorganisation are examined too.
         """
         reasons = {drop.leaf: drop.code for drop in drops if drop.leaf in self._rows}
         gone = set()
@@ -296,7 +296,10 @@ class DurableMempool:
 
 
 def _left_branch(reader: Reader, read: ReadBlock) -> tuple[Block, ...]:
-    """Return the blocks that a deep reorganisation disconnected if the node stopped before updating the mempool."""
+    """Return the blocks that a deep reorganisation disconnected, so that their statements can be recovered.
+
+    The result is empty unless the node stopped between that reorganisation and the mempool's update.
+    """
     chain, blocks = ChainReader(reader), list[Block]()
     block_hash = reader.get(Table.META, LEFT_TIP_KEY)
     while block_hash is not None and reader.get(Table.BODIES, block_hash) is not None:

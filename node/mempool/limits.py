@@ -20,11 +20,11 @@ class MempoolLimits:
     """The size limits of a mempool. Statements that a reorganisation returns have a separate reserve."""
 
     bytes: int = 128 * MIB
-    """Most bytes of encoded statements in the pool."""
+    """Maximum number of bytes of encoded statements in the pool."""
     statements: int = 20_000
     author_bytes: int = 64 * MIB
     author_statements: int = 4_096
-    """Most statements of one author in the pool."""
+    """Maximum number of statements of one author in the pool."""
     returned_bytes: int = 64 * MIB
     """Extra space beyond `bytes`, reserved for statements from disconnected blocks or reloaded from the store."""
     returned_statements: int = 20_000

@@ -152,7 +152,7 @@ class Mempool:
     def _admit(
         self, item: Statement | Checked, tip: Tip, room: Callable[[int], tuple[Entry, ...]]
     ) -> Admitted:
-        """Validate a statement, cheapest checks first, then evict the entries that `room` returns and add it."""
+        """Validate and add a statement. `room` maps its size in bytes to the pool entries to evict for it."""
         statement = item.statement if isinstance(item, Checked) else item
         self._check_sequence(statement, tip)
         transition = self._pending.begin(tip)
@@ -240,7 +240,7 @@ class Mempool:
         return MempoolFull(what=what, limit=limit, retry_after_seconds=self.retry_after_seconds)
 
     def _reserved_room(self, size: int) -> tuple[Entry, ...]:
-        """Check that a returned or reloaded statement fits into the reserve. Nothing is evicted for it."""
+        """Raise MempoolFull if `size` bytes exceed even the extra space for re-added statements. Evict nothing."""
         limits = self.limits
         if self.size_bytes + size > limits.bytes + limits.returned_bytes:
             raise self._full("bytes", limits.bytes + limits.returned_bytes)
@@ -319,7 +319,7 @@ class Mempool:
     def _returned(
         self, gone: Iterable[Block], confirmed: Collection[bytes], tip: Tip
     ) -> tuple[list[Statement], list[Drop]]:
-        """Split the unconfirmed statements of disconnected blocks into those that fit into the pool and drops."""
+        """Return the unconfirmed statements of the disconnected blocks `gone` that fit, and drops for the rest."""
         limits = self.limits
         bytes_left = limits.bytes + limits.returned_bytes
         count_left = limits.statements + limits.returned_statements
@@ -339,7 +339,7 @@ class Mempool:
         return returned, lost
 
     def _remove_confirmed(self, queue: AuthorQueue, confirmed: set[bytes], tip: Tip) -> Iterator[Drop]:
-        """Remove an author's statements whose sequence numbers the chain has used. Yield those that lost a conflict."""
+        """Remove an author's statements whose sequence numbers are used up. Yield a `Drop` for each unmined one."""
         base = tip.state.next_sequence(queue.entries[0].statement.author)
         while queue.entries and queue.entries[0].statement.sequence < base:
             entry = queue.pop_first()
@@ -348,7 +348,7 @@ class Mempool:
                 yield self._drop(entry.statement, tip, "sequence-taken", "a block used this sequence number")
 
     def _rebuild(self, returned: list[Statement], tip: Tip) -> tuple[Drop, ...]:
-        """Refill the pool after a reorganisation. `returned` go first, since their sequence numbers are lower."""
+        """Refill the pool after a reorganisation, with `returned` (from disconnected blocks) first. Return drops."""
         waiting = [entry.checked for entry in sorted(self._entries.values(), key=lambda item: item.arrival)]
         acknowledged = {author: queue.protected for author, queue in self._authors.items()}
         self._entries.clear()
@@ -389,7 +389,7 @@ class Mempool:
         return tuple(drops)
 
     def _drop_invalid(self, queue: AuthorQueue, tip: Tip) -> tuple[Drop, ...]:
-        """Drop an author's first statement that is expired, unauthorised or invalid, and all after it."""
+        """Find the earliest expired, unauthorised or invalid statement in an author's queue, and drop from there on."""
         first = queue.entries[0].statement
         held = tip.state.roles_at(first.author, tip.height + 1)
         for index, entry in enumerate(queue.entries):

@@ -29,7 +29,10 @@ OWN_SEALER: Final = "own-sealer"
 
 ALONE_SPACINGS: Final = 16
 ALONE_BLOCKS: Final = 64
-"""A producer counts as the only active one after this many blocks in a row, or `ALONE_SPACINGS` block intervals."""
+"""Number of consecutive blocks by one producer after which it counts as the only active producer.
+
+Fewer blocks suffice if they span `ALONE_SPACINGS` target block intervals.
+"""
 
 
 def check_version(checked: Checked, transition: Transition) -> None:
@@ -130,7 +133,10 @@ class Pending:
         return tuple(keys)
 
     def apply(self, tip: Tip, checked: Checked) -> tuple[Key, ...]:
-        """Apply one statement and keep its changes; RuleViolation leaves everything as it was."""
+        """Apply one statement to the pending state, and return the state keys that it changed.
+
+        If it raises RuleViolation, nothing is changed.
+        """
         transition = self.begin(tip)
         add_to(transition, checked)
         return self.keep(checked.statement.leaf, transition)

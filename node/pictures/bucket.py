@@ -57,7 +57,7 @@ class Bucket:
             return self._client
 
     def probe(self) -> None:
-        """Check that the bucket can be listed, and end an outage if so."""
+        """Check that the S3 bucket can be listed. If so, allow requests again after an earlier failure."""
         with self._request(is_probe=True) as client:
             client.call_s3("list_objects_v2", Bucket=self._name, Prefix=self._prefix, MaxKeys=1)
         if not self.is_available:
@@ -83,7 +83,10 @@ class Bucket:
             client.rm_file(self._path(digest))
 
     def page(self, token: str | None) -> tuple[list[tuple[bytes, int]], str | None]:
-        """Return hash and size of up to 1,000 objects, and the token for the next page if there is one."""
+        """List the (hash, size in bytes) of up to 1,000 S3 objects, and return them with the next page's token.
+
+        Pass None as `token` for the first page. The returned token is None after the last page.
+        """
         more = {} if token is None else {"ContinuationToken": token}
         with self._request() as client:
             answer = client.call_s3("list_objects_v2", Bucket=self._name, Prefix=self._prefix, **more)

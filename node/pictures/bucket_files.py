@@ -16,7 +16,7 @@ from .bucket import Bucket, StorageUnavailable
 from .bucket_index import HEAD_BYTES, BucketIndex, FileState
 
 FILES_PER_STEP: Final = 64
-"""Most files that one call of `maintain` processes."""
+"""Maximum number of files that one call of `maintain` processes."""
 
 _log = logging.getLogger(__name__)
 

@@ -69,7 +69,7 @@ class BucketIndex:
         return FileState(rows[0][0]) if rows else None
 
     def size_of(self, digest: bytes) -> int | None:
-        """Return the size of a stored file in bytes."""
+        """Return the size in bytes of the file with this hash, or None if it is not known to be stored in S3."""
         rows = self._rows("SELECT size FROM files WHERE digest = ? AND state = 0", digest)
         return rows[0][0] if rows else None
 
@@ -83,7 +83,7 @@ class BucketIndex:
         self._rows("UPDATE files SET head = ? WHERE digest = ?", data[:HEAD_BYTES], digest)
 
     def stored(self, first: int, *, before_s: float) -> list[bytes]:
-        """Return the hashes of stored files that start with the byte `first` and were added before a Unix time."""
+        """Return the hashes that start with the byte `first`, of files stored in S3 before the Unix time `before_s`."""
         query = "SELECT digest FROM files WHERE digest BETWEEN ? AND ? AND state = 0 AND added_s < ?"
         return [row[0] for row in self._rows(query, bytes([first]), bytes([first]) + b"\xff" * 32, before_s)]
 

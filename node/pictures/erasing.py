@@ -22,7 +22,7 @@ from .folders import ImageFolders
 AGAIN_SECONDS: Final = 60.0
 """Delay before an erasure is repeated, to catch files that were still in transit or to retry a failure."""
 FILES_PER_READ: Final = 4_096
-"""Most files checked in one snapshot of the store, which must not stay open for long."""
+"""Maximum number of files checked in one snapshot of the store, which must not stay open for long."""
 
 _log = logging.getLogger(__name__)
 

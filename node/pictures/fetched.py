@@ -103,7 +103,10 @@ class FetchedImages:
             return sum(self._unlink(self._files.path(digest)) for digest in digests)
 
     def room_for(self, time_s: int) -> bool:
-        """Return whether the cache has space for, or could evict for, an image from a block with this Unix time."""
+        """Return whether the cache could take an image from a block with the Unix time `time_s`.
+
+        It can if it has free space, or may contain images of older blocks that it can evict.
+        """
         with self._lock:
             allowed = self._allowed()
             return allowed > 0 and (self.size_bytes < allowed or time_s > self._oldest_s)

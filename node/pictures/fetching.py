@@ -35,7 +35,7 @@ from .folders import ImageFolders
 from .missing import MissingImages
 
 SEARCHES_MAX: Final = 4
-"""Number of concurrent searches for missing images at which no further old block is examined."""
+"""Number of concurrent searches for missing images at which new ones start only when a new block arrives."""
 
 TICK_SECONDS: Final = 0.5
 """Interval between checks for overdue peer responses, and for whether block sync has caught up."""
@@ -44,7 +44,7 @@ FIT_SECONDS: Final = 60.0
 """Interval between checks of the cache's disk use. Fetching also pauses this long after an error."""
 
 SINGLE_MAX: Final = 64
-"""Most individually requested images that are fetched at the same time."""
+"""Maximum number of individually requested images that are fetched at the same time."""
 
 _log = logging.getLogger(__name__)
 
@@ -245,7 +245,7 @@ class ImageFetcher:
                 self._answer(item.wanted.missing[0], None)
 
     async def _next(self) -> Sequence[WantedFiles] | None:
-        """Return the missing images of the next block on the agenda, or None if the agenda has no block due."""
+        """Return the missing images of the next block that is due to be examined, or None if no block is due."""
         height = None if self._has_news else self._agenda.next_due(time.monotonic())
         self._has_news = False
         if height is not None:
@@ -270,7 +270,7 @@ class ImageFetcher:
         )
 
     def _forget(self, wanted: WantedFiles) -> None:
-        """Stop fetching the images of this block and all older ones, because the cache has no space for them."""
+        """Stop fetching the images of the block of `wanted` and of all older blocks, because the cache is full."""
         self._agenda.forget(wanted.height + 1)
         self._fetch.drop(range(wanted.height + 1))
 
@@ -303,7 +303,10 @@ class ImageFetcher:
 
 
 def _images_of(files: Mapping[bytes, bytes], private: frozenset[bytes]) -> dict[bytes, bytes]:
-    """Return the files that are encrypted, or are valid public images. A producer can register any bytes."""
+    """Return those of the downloaded `files` that this node accepts, since any bytes can be registered.
+
+    Encrypted files are always accepted. Others must be valid images whose hashes are not in `private`.
+    """
     return {
         digest: data
         for digest, data in files.items()

@@ -24,16 +24,16 @@ from .block_images import BlockImages, batch_files, block_files, images_at
 from .folders import ImageFolders
 
 BLOCKS_LOOKED_AT: Final = 256
-"""Most blocks that one search for missing images examines."""
+"""Maximum number of blocks that one search for missing images examines."""
 
 BATCH_BYTES_MIN: Final = 256
 """A lower bound on the size of a body that contains a batch. Smaller bodies are skipped."""
 
 CLAIMS_MAX: Final = 16
-"""Most registrations of one file that are considered."""
+"""Maximum number of registrations of one file that are considered."""
 
 REFUSED_MAX: Final = 65_536
-"""Most remembered hashes of registered files that turned out not to be images, so they are not fetched again."""
+"""Maximum number of file hashes remembered as not being images, so that the files are not fetched again."""
 
 
 class MissingImages:
@@ -52,12 +52,12 @@ class MissingImages:
             del self._refused[next(iter(self._refused))]
 
     def at(self, height: int) -> tuple[WantedFiles, ...]:
-        """Return the lists of files to request for the active block at `height`."""
+        """Return the image files of the active block at `height` that this node lacks, grouped into requests."""
         images = self._images(height) if self._may_have_files(height) else None
         return () if images is None else self._missing(images)
 
     def _may_have_files(self, height: int) -> bool:
-        """Return whether a block has a published batch. This avoids checking every file of unpublished ones."""
+        """Return whether the block at `height` has a batch whose image files are offered for download."""
         with self._chain.snapshot() as chain:
             body = chain.body(chain.block_hash(height) or bytes(32))
             numbered = () if body is None else enumerate(body.statements)
@@ -65,7 +65,11 @@ class MissingImages:
             return any(self._states.publication_at(chain, at) is not Publication.UNPUBLISHED for at in places)
 
     def newest(self, lowest: int, highest: int) -> tuple[tuple[WantedFiles, ...], int]:
-        """Search down from `highest` for a block with missing images. Return them, and the next height to examine."""
+        """Search from the height `highest` down to `lowest` for a block whose image files this node lacks.
+
+        Returns the missing files of the first such block, and the next height to examine. At most
+        `BLOCKS_LOOKED_AT` blocks are examined per call.
+        """
         first = max(lowest, highest - BLOCKS_LOOKED_AT + 1)
         for height in self._with_bodies(first, highest):
             found = self.at(height)
@@ -86,7 +90,7 @@ class MissingImages:
             ]
 
     def one(self, digest: bytes) -> WantedFiles | None:
-        """Return the request for a single image, or None if it is unregistered, withheld or hidden."""
+        """Return a download request for the image with this file hash, or None if it is unregistered or not served."""
         if digest in self._folders.hidden:
             return None
         with self._chain.snapshot() as chain:
@@ -160,7 +164,10 @@ class MissingImages:
             self._folders.fetched.remove(held.difference(self.allowed(held)))
 
     def _pruned(self, chain: ChainReader, place: Place, record: int | None) -> list[bytes]:
-        """Find the cached files of a pruned batch, or of one `record` of it, through the record index."""
+        """Return the hashes of the cached files that belong to the pruned batch at `place`.
+
+        If `record` is given, only the image at that index in the batch counts.
+        """
         sealed = chain.sealed_header(chain.block_hash(place.height) or b"")
         names = [] if sealed is None else self._folders.fetched.dated(sealed.header.time_ms // 1_000)
         return [

@@ -42,7 +42,7 @@ _NONE: Final[_Listed] = ((), frozenset())
 NO_FILES: Final = Files(files=(), size=0, data=b"")
 
 LISTED_MAX: Final = 65_536
-"""Most file hashes in the cache of blocks' file lists. The most recent block is kept whatever its size."""
+"""Maximum number of hashes in the cache of each block's file hashes. The newest entry is kept even if larger."""
 
 _log = logging.getLogger(__name__)
 

@@ -22,7 +22,11 @@ class WithheldFiles(HiddenPictures):
     def __init__(
         self, chain: ChainState, folder: Path | None = None, *, held: ImageFolders | None = None
     ) -> None:
-        """`folder` marks the operator's hidden files. `held` is read to check that private files are encrypted."""
+        """`folder` contains a marker file for each image that the operator has hidden.
+
+        `held` gives access to this node's image files, which are read to check that private ones are
+        encrypted.
+        """
         super().__init__(folder)
         self._chain = chain
         self._held = held
@@ -46,10 +50,10 @@ class WithheldFiles(HiddenPictures):
         }
 
     def _is_plain(self, digest: bytes) -> bool:
-        """Return whether a stored file is unencrypted.
+        """Return whether this node stores the file with this hash unencrypted.
 
-        A private file can be, if it was uploaded for another key's public batch before this node knew of the
-        older private one.
+        That can happen to a private file if it was uploaded for another key's public batch before this node
+        learned of the older, private registration.
         """
         head = None if self._held is None else self._held.get(digest, size=len(MAGIC))
         return head is not None and not is_sealed(head)

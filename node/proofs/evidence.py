@@ -86,7 +86,10 @@ def collect_linked_evidence(
 
 
 def prove_counts(state: StateReader, batch: bytes, index: int, pixel_hash: bytes) -> Counts:
-    """Prove a record's withdrawal and attestation entries in the state. They exist since protocol version 2."""
+    """Prove what the ledger state records about withdrawals and attestations of image `index` in `batch`.
+
+    The state has such entries since protocol version 2.
+    """
     return Counts(
         withdrawn=_prove(state, Bucket.STAGES, withdrawn_key(batch, index)),
         attested=_prove(state, Bucket.STAGES, attested_key(batch, index, pixel_hash)),
@@ -110,7 +113,7 @@ class _EvidenceCollector:
         self.blocks: dict[int, BlockProof] = {}
         """Inclusion proofs of the blocks used so far, by height, in the order in which the evidence lists them."""
         self.after: list[Statement] = []
-        """Withdrawals that are in blocks above the anchor."""
+        """Withdrawals in blocks newer than the anchor, the block to which all proofs in the file lead."""
 
     def collect(self, place: RecordPlace) -> Evidence:
         batch = self._statement(place.place)
@@ -182,7 +185,7 @@ class _EvidenceCollector:
         )
 
     def _block(self, height: int) -> int:
-        """Return a block's index in the evidence, adding the block's proof if it is not there yet."""
+        """Add a block's inclusion proof to the proof file being built, if it is new. Return its index in that file."""
         if height not in self.blocks:
             sealed = sealed_header(self.chain, self.chain.block_hash(height))
             is_anchor = height == self.anchor.height

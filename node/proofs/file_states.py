@@ -19,7 +19,7 @@ from ..blocks.index import ChainReader, Place
 from .mentions import Mentions
 
 CLAIMS_MAX: Final = 64
-"""Most registrations of one file that are considered, oldest first."""
+"""Maximum number of registrations of one file that are considered, oldest first."""
 BATCHES_KEPT: Final = 4_096
 
 
@@ -32,7 +32,10 @@ class BatchChoice:
 
     @classmethod
     def of(cls, chain: ChainReader, header: StatementHeader, model: Statement | None = None) -> BatchChoice:
-        """Read the choice from a batch's header. Pass `model` if the batch's model stage is not on the chain yet."""
+        """Read a batch's author and publication level from its header and from the model that it references.
+
+        Pass the statement that registers the model as `model` if it is not on the chain yet.
+        """
         batch = header.batch
         if model is None and batch is not None and batch.public and batch.model != ABSENT:
             found = chain.statement(batch.model)
@@ -74,7 +77,10 @@ class FileStates:
     def status(
         self, chain: ChainReader, digest: bytes, waiting: Sequence[BatchChoice] = ()
     ) -> FileStatus | None:
-        """Return a file's status, or None if it is not registered. `waiting` are its batches in the mempool."""
+        """Return the publication status of the file with hash `digest`, or None if it is not registered.
+
+        `waiting` describes the batches in the mempool that also register this file.
+        """
         places = chain.claims_of_file(digest, limit=CLAIMS_MAX)
         claims = [(self._batch(chain, place.place), place.record) for place in places]
         # Unconfirmed batches have no order yet, so the most restrictive one counts as the oldest.

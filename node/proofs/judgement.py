@@ -18,7 +18,7 @@ from .evidence import build_evidence
 from .unavailable import EvidenceUnavailable
 
 JUDGED_MAX: Final = 16
-"""Most registrations of one image that are evaluated, oldest first, as in an audit."""
+"""Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""
 
 
 def judge_places(

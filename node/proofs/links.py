@@ -53,7 +53,10 @@ PATIENCE_SECONDS: Final = 1.0
 """How long a request waits while another builds the checkpoint chain, before it is answered without one."""
 
 CHANGES_MAX: Final = 200_000
-"""Most entries in which a rewound state may differ from the tip's. That many take about 60 MB of memory."""
+"""Maximum number of entries in which a rewound state may differ from the tip's.
+
+That many take about 60 MB of memory.
+"""
 
 
 Linked = tuple[PastState, tuple[Link, ...]]
@@ -72,7 +75,11 @@ class Step:
     """The administrator sets after checkpoints skipped since the previous link. An auditor may trust any of them."""
 
     def is_signed(self, genesis: Genesis, voters: AbstractSet[bytes]) -> bool:
-        """Return whether `voters` include a quorum of the `known` administrators and of each `skipped` set."""
+        """Return whether `voters` suffice to confirm this checkpoint.
+
+        They must include a quorum of the administrators known before it (`known`), and of each set of
+        administrators in `skipped`.
+        """
         counting = voters & self.known.keys
         return all(
             len(counting & board.keys) >= board.needed(genesis) for board in (self.known, *self.skipped)
@@ -80,12 +87,16 @@ class Step:
 
     @property
     def key(self) -> tuple[bytes, Board]:
-        """The key under which this step's link is cached."""
+        """The key under which this checkpoint's proof is cached: its block hash and the administrators who count."""
         return self.block_hash, self.known
 
 
 Ways = dict[tuple[Board, frozenset[Board]], tuple[Step, ...]]
-"""Shortest paths of checkpoints from the genesis, by the administrator set reached and the sets skipped since."""
+"""The shortest checkpoint chains from the genesis found so far.
+
+Each is keyed by the set of administrators after its last checkpoint, and the sets of administrators of the
+later checkpoints that it skips.
+"""
 
 
 def plan(
@@ -135,7 +146,10 @@ def plan(
 
 
 def _skipping(ways: Ways, board: Board) -> Ways:
-    """Return the paths after each has skipped a checkpoint whose administrators are `board`."""
+    """Return the candidate checkpoint chains `ways`, noting that each skips a checkpoint.
+
+    `board` is the set of administrators after the skipped checkpoint.
+    """
     found: Ways = {}
     for (known, skipped), steps in ways.items():
         _keep_shorter(
@@ -187,7 +201,10 @@ class LinkProver:
             self._lock.release()
 
     def state_at_hand(self, chain: ChainReader, block_hash: bytes) -> StateReader | None:
-        """Return the cached state after the newest checkpoint if that is `block_hash` and the tip is unchanged."""
+        """Return the ledger state after `block_hash` if it is cached, otherwise None.
+
+        Only the newest checkpoint's state is cached, and only until the tip changes.
+        """
         kept = self._kept
         if kept is None or (kept[0].hash, kept[1].block.hash) != (chain.tip_hash(), block_hash):
             return None
@@ -225,7 +242,7 @@ class LinkProver:
         return self._planned[1]
 
     def _state(self, chain: ChainReader, step: Step) -> PastState:
-        """Return the state after a step's block, reusing the cached state if it is for the same block."""
+        """Return the ledger state after the checkpoint `step`, reusing the cached state if it is for that block."""
         state = PastState(chain, STANDING)
         tip = state.block
         if self._kept is not None:
@@ -238,7 +255,7 @@ class LinkProver:
         return state
 
     def _collect(self, chain: ChainReader, steps: tuple[Step, ...], last: PastState) -> tuple[Link, ...]:
-        """Build the link for each step that is not cached, and save all but the newest to the cache file."""
+        """Build the proof of each checkpoint in `steps` that is not cached. Save all but the newest to disk."""
         links, state, is_new = self._links, last, False
         if links is None:
             links = {} if self._file is None else read_links(self._file, _genesis(chain))
@@ -267,7 +284,11 @@ def _genesis(chain: ChainReader) -> Genesis:
 
 
 def _rewind(state: PastState, height: int, blocks_max: int) -> None:
-    """Rewind `state` to `height`. Raises EvidenceUnavailable if that is too far or undo data is missing."""
+    """Rewind `state` to `height`.
+
+    Raises EvidenceUnavailable if that takes more than `blocks_max` blocks or `CHANGES_MAX` changed entries,
+    or if undo data is missing.
+    """
     if state.height - height > blocks_max:
         raise EvidenceUnavailable(f"the state after block {height}")
     while state.height > height:
@@ -289,7 +310,10 @@ def _link(chain: ChainReader, step: Step, state: PastState) -> Link:
 
 
 def _votes(chain: ChainReader, step: Step) -> tuple[Statement, ...]:
-    """Collect the votes for a step's block from the blocks above it until they suffice, sorted by author."""
+    """Return enough administrators' votes to confirm the checkpoint `step`, sorted by author.
+
+    They are read from the blocks above it. Raises EvidenceUnavailable if there are too few.
+    """
     found: dict[bytes, Statement] = {}
     genesis = _genesis(chain)
     for votes in votes_above(chain, step.height, step.block_hash):

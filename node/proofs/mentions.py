@@ -20,16 +20,16 @@ from ...consensus.statement import ABSENT, Statement
 from ..blocks.index import ChainReader, Place, picked
 
 ATTESTATIONS_TOLD: Final = 8
-"""Most third-party attestations reported for one record, at most one per author."""
+"""Maximum number of third-party attestations reported for one record, at most one per author."""
 
 MEASUREMENTS_EACH: Final = 3
-"""Most measurements of one model that are reported per author and stage type."""
+"""Maximum number of measurements of one model that are reported per author and stage type."""
 
 STRANGERS_MEASUREMENTS_TOLD: Final = 16
-"""Most measurements of one model that are reported from all third parties together."""
+"""Maximum number of measurements of one model that are reported from all third parties together."""
 
 BLOCKS_OPENED_MAX: Final = 1_024
-"""Most blocks that one search for attestations or measurements reads, oldest first."""
+"""Maximum number of blocks that one search for attestations or measurements reads, oldest first."""
 
 Mention = tuple[Place, Statement]
 
@@ -44,7 +44,10 @@ class Mentions:
         self._statements: tuple[Statement | None, ...] = ()
 
     def retractions(self, target: bytes, record: int | None = None) -> tuple[Mention, ...]:
-        """Return the withdrawals of a statement, or of one `record` of a batch: the oldest of each author."""
+        """Return each author's oldest withdrawal of the statement with the id `target`.
+
+        With `record`, return the withdrawals of the image at that index in the batch `target` instead.
+        """
         found: dict[bytes, Mention] = {}
         for place, statement in self._naming(target, Kind.RETRACT, blocks_max=None):
             payload = statement.decode_payload()

@@ -31,7 +31,7 @@ class Around:
     before: bytes
     after: bytes
     counted_at: bytes | None
-    """Hash of the block whose state proves the record's counts. None in protocol version 1, which has no counts."""
+    """Hash of the block whose state proves whether an image was withdrawn or attested. None in protocol version 1."""
 
     @property
     def byte_count(self) -> int:
@@ -76,7 +76,11 @@ class OpenBatch:
         return _OWN_BYTES + 2 * len(self.records.packed) + files
 
     def at(self, tip: bytes, named: frozenset[int]) -> OpenBatch:
-        """Return a copy for another tip, without the cached results that depend on the tip."""
+        """Return a copy of this cached batch for another tip, without the results that depend on the tip.
+
+        `named` are the indexes of its records that have their own withdrawal, erasure or attestation at that
+        tip.
+        """
         return replace(self, tip=tip, named=named, claim=None, told=None, around={})
 
 

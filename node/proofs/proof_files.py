@@ -52,7 +52,11 @@ class ProofFiles:
         return None if opened is None else self._assemble(chain, opened, place.record, linked=linked)
 
     def _assemble(self, chain: ChainReader, opened: OpenBatch, index: int, *, linked: bool) -> bytes | None:
-        """Assemble a proof file from cached parts. Return None if they are missing or do not apply to the record."""
+        """Assemble the proof file for record `index` of a batch from the parts cached in `opened`.
+
+        `linked` selects the variant with a checkpoint chain. Returns None if the parts are not cached or do
+        not apply to this record.
+        """
         around = None if index in opened.named else opened.around.get(linked)
         if around is None:
             return None

@@ -25,7 +25,7 @@ from .mentions import Mentions
 from .names import names_of
 
 REGISTRATIONS_MAX: Final = 16
-"""Most registrations of one image that are evaluated, oldest first, as in an audit."""
+"""Maximum number of registrations of one image that are evaluated, oldest first, as in an audit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +133,10 @@ class Standings:
         )
 
     def _stages(self, named: tuple[bytes, ...], model: bytes) -> tuple[StageFact, ...]:
-        """Return facts about the `named` stages, their transitive inputs and the measurements of `model`."""
+        """Return revocation facts about the provenance stages (such as training) with the ids `named`.
+
+        The facts also cover those stages' direct and indirect inputs, and the measurements of `model`.
+        """
         if (named, model) not in self._stage_facts:
             found = self._inputs(named)
             entry = self._state.stage(model)

@@ -8,7 +8,7 @@ from typing import Final
 from ...consensus.base.exit_codes import CodedError, ExitCode
 
 INTACT: Final = "intact data"
-"""The `expected` value of a damage error whose `got` is a description of the fault, not a stored value."""
+"""Placeholder for the `expected` field of an error about damaged data, when no particular value was expected."""
 
 
 def describe_damage(place: str, expected: object, got: object) -> str:

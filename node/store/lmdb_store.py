@@ -36,9 +36,9 @@ MAP_BYTES_MAX: Final = 1 << 40
 OPEN_ROOM_BYTES: Final = 1 << 20
 """Spare map space beyond the file's size, so that opening a store never fails on a full map."""
 READERS_MAX: Final = 512
-"""Most reads that can be open at once, over all threads."""
+"""Maximum number of reads that can be open at once, over all threads."""
 DATABASES_MAX: Final = 64
-"""Most named databases in the LMDB environment."""
+"""Maximum number of named databases in the LMDB environment."""
 NEW_FORMAT: Final = 0
 """Major LMDB version whose file format new stores use. An existing file keeps its format."""
 _PAGE_BYTES: Final = 64 << 10

@@ -15,7 +15,7 @@ from .schema import check_bounds, check_bucket, check_key, check_value
 SCAN_ROWS: Final = (16, 512)
 """Rows that a scan copies at a time: in its first step, and at most."""
 SCAN_BYTES_MAX: Final = 1 << 20
-"""Most bytes that a scan copies in one step before it yields them."""
+"""Maximum number of bytes that a scan copies in one step before it yields them."""
 
 
 class MapIsFull(StoreFull):
@@ -77,7 +77,11 @@ class LmdbReader:
         del self._transaction
 
     def _first(self, database: lmdb._Database, start: bytes, stop: bytes | None) -> list[tuple[bytes, bytes]]:
-        """Return only the first row of a scan. This fast path matters because hash look-ups do it for every run."""
+        """Return a list of the first row with `start` <= key < `stop`, or an empty list.
+
+        This avoids setting up a full scan, which matters because each look-up of an image hash needs many
+        such reads.
+        """
         try:
             with self._transaction.cursor(database) as cursor:
                 row = cursor.item() if cursor.set_range(start) else None
@@ -104,7 +108,7 @@ class LmdbReader:
     def _step(
         self, bucket: str, start: bytes, stop: bytes | None, after: bytes | None, *, reverse: bool, size: int
     ) -> tuple[list[tuple[bytes, bytes]], bool]:
-        """Return up to `size` rows beyond key `after`, and whether they are the last."""
+        """Read up to `size` more rows of a scan, continuing past the key `after`. Also return whether the scan ended."""
         rows: list[tuple[bytes, bytes]] = []
         held = 0
         database = self._database(bucket)

@@ -134,7 +134,10 @@ def _files(path: Path) -> Iterator[Path]:
 
 
 def _copy(item: Item, source: Path, target: Path, *, in_use: bool = False) -> Copied:
-    """Copy the files that `target` lacks, with their modes and times."""
+    """Copy the files in `source` that `target` lacks, with their permissions and modification times.
+
+    `in_use` means that a node may be writing to them, so SQLite databases are copied with the backup API.
+    """
     files = size_bytes = 0
     for folder, _, _ in os.walk(source):
         (target / Path(folder).relative_to(source)).mkdir(mode=PRIVATE_MODE, exist_ok=True)

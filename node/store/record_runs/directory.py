@@ -105,7 +105,7 @@ def due_runs(reader: Reader) -> list[Run]:
 
 
 def put_live(writer: Writer, run: Run) -> None:
-    """Add a live run to the directory."""
+    """Add a sorted run to the record index's list of live (not yet merged) runs."""
     writer.put(Table.RUNS, run.live_key, run.encode())
 
 
@@ -120,7 +120,10 @@ def put_merged(writer: Writer, group: Sequence[Run]) -> Run:
 
 
 def take_parts(writer: Writer, whole: Run) -> list[Run]:
-    """Undo a merge in the directory, and return the restored runs, oldest first. Raises RunsDamaged."""
+    """Undo the merge that made the run `whole`, in the list of runs only. Return its parts, oldest first.
+
+    Raises RunsDamaged.
+    """
     prefix = MERGED + bytes([whole.level - 1])
     rows = writer.scan(
         Table.RUNS, start=prefix + height_key(whole.first), stop=prefix_stop(prefix), limit=rules.FAN

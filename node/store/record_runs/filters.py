@@ -39,7 +39,7 @@ class RunFilter:
         self.bits = b""
 
     def may_have(self, words: Sequence[int]) -> bool:
-        """Return whether the run may contain a hash that starts with these 32-bit words. Call `read` first."""
+        """Return whether this Bloom filter may contain a hash that starts with the 32-bit `words`. Call `read` first."""
         for word in words:
             place = word % self.size
             if not self.bits[place >> 3] >> (place & 7) & 1:
@@ -64,7 +64,7 @@ class RunFilter:
 
 @dataclass(frozen=True, slots=True)
 class _TableFilters:
-    """The cached list of one table's filters, valid for one tip and chunk count."""
+    """The Bloom filters of one table of the record index, valid while the tip and the table's size are unchanged."""
 
     tip_hash: bytes
     chunks: int
@@ -85,7 +85,10 @@ class RunFilters:
         self._present: dict[Table, _TableFilters] = {}
 
     def runs_with(self, reader: Reader, table: Table, digest: bytes, *, tip_hash: bytes) -> list[Run]:
-        """Return the runs that may contain `digest`, oldest first. Raises RunsDamaged as `whole_runs` does."""
+        """Return the sorted runs of `table` that may contain the image hash `digest`, oldest first.
+
+        Raises RunsDamaged if the table has the wrong number of stored chunks.
+        """
         words = _FIRST_WORDS.unpack_from(digest)
         possible, without_bits = list[Run](), list[RunFilter]()
         for known in self._filters_at(reader, table, tip_hash).filters:
@@ -99,7 +102,7 @@ class RunFilters:
         return possible
 
     def _read_one(self, without_bits: Sequence[RunFilter], reader: Reader, table: Table) -> None:
-        """Build the first missing filter that fits the memory limit, unless another thread is building one."""
+        """Build the first Bloom filter in `without_bits` that fits the memory limit, unless another thread is at it."""
         if self._building.acquire(blocking=False):
             try:
                 with self._lock:

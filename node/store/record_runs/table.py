@@ -120,7 +120,7 @@ def read_run(reader: Reader, table: Table, run: Run) -> Rows:
 
 
 def _read_into(reader: Reader, table: Table, run: Run, target: Rows) -> list[bytes]:
-    """Copy a run into an array of its size; return the keys of its chunks."""
+    """Copy the rows of a sorted run into the array `target`, and return the store keys that they were under."""
     import numpy as np  # noqa: PLC0415
 
     keys, start = [], 0
@@ -155,7 +155,7 @@ def _merge(writer: Writer, group: Sequence[Run]) -> None:
 
 
 def _split(writer: Writer, whole: Run) -> Run:
-    """Undo a merge, and return the newest of the restored runs."""
+    """Split the merged run `whole` back into the runs that it was made of, and return the newest of them."""
     from .rows import chunks, heights_of  # noqa: PLC0415
 
     parts = take_parts(writer, whole)

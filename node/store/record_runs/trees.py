@@ -42,9 +42,9 @@ class RunTree:
     """The cached upper levels of one run's Merkle tree."""
 
     tops: tuple[bytes, ...]
-    """The Merkle root of each group of leaves."""
+    """The Merkle root of each group of `GROUP_LEAVES` consecutive leaves."""
     starts: tuple[bytes, ...]
-    """The first index row of each group of leaves."""
+    """The first record-index row of each group of `GROUP_LEAVES` consecutive leaves."""
 
     @classmethod
     def of(cls, rows: Rows) -> RunTree:
@@ -115,7 +115,7 @@ class StoredRuns:
         return live_runs(self._reader)
 
     def root(self, run: Run) -> bytes:
-        """See `RunSource.root`; raises MissingNode while a block of the run is not in the store."""
+        """Return the Merkle root of a sorted run. Raises MissingNode if one of its blocks is not stored yet."""
         if self._reader.get(Table.ACTIVE, height_key(run.last)) is None:
             raise MissingNode(f"record index: the stored chain ends below the {run}")
         return self._trees.tree(self._reader, run).root
