@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import click
 
 from ...node.settings.data_dir import CHAIN_FILE, KEY_FILE, ROOT_FILE
 from ..errors import UsageError
-from .options import gathered
+from .options import file_option, gathered
 
 if TYPE_CHECKING:
     from ...media.marks.manifest import Origin
@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from ...media.marks.trial_chain import TrialChain
     from ...media.marks.watermarking import Watermarks
     from ...node.settings.data_dir import DataDir
-
-_FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,10 +53,10 @@ def mark_signer_options(command: Callable[..., object]) -> Callable[..., object]
             help="Program that signs instead of a key file. It reads bytes on standard input and writes their "
             "signature.",
         ),
-        click.option("--certificate-key", type=_FILE, help="Private key of the certificate, in PEM."),
-        click.option(
+        file_option("--certificate-key", exists=True, help="Private key of the certificate, in PEM."),
+        file_option(
             "--certificate",
-            type=_FILE,
+            exists=True,
             help="Certificates in PEM, the signer's first.  [default: those of 'certificate new']",
         ),
     ):

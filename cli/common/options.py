@@ -56,15 +56,29 @@ def examples(*lines: str) -> str:
     return "\n".join(("\b", "Examples:", *(f"  {line}" for line in lines)))
 
 
+def path_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+    """Return a `click.option` whose value is the `Path` of a file or folder. With `exists`, it must exist."""
+    return click.option(*names, type=click.Path(path_type=Path, exists=exists), **settings)
+
+
+def file_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+    """Return a `click.option` whose value is the `Path` of a file. With `exists`, the file must exist."""
+    return click.option(*names, type=click.Path(path_type=Path, exists=exists, dir_okay=False), **settings)
+
+
+def folder_option(*names: str, exists: bool = False, **settings: Any) -> Callable[[Command], Command]:
+    """Return a `click.option` whose value is the `Path` of a folder. With `exists`, the folder must exist."""
+    return click.option(*names, type=click.Path(path_type=Path, exists=exists, file_okay=False), **settings)
+
+
 def _to_data_dir(_context: click.Context, _parameter: click.Parameter, value: Path | None) -> DataDir:
     return DataDir(root=default_data_dir() if value is None else value.expanduser())
 
 
 def data_dir_option(command: Command) -> Command:
     """Add `--data-dir`, passed to the command as `data_dir: DataDir`."""
-    return click.option(
+    return folder_option(
         "--data-dir",
-        type=click.Path(path_type=Path, file_okay=False),
         envvar="FACECHAIN_DATA_DIR",
         callback=_to_data_dir,
         show_envvar=True,
@@ -73,11 +87,23 @@ def data_dir_option(command: Command) -> Command:
     )(command)
 
 
+def node_settings_options(command: Command) -> Command:
+    """Add `--data-dir` and `--config`, which locate a node's settings. Both are passed as `Path | None`."""
+    command = file_option("--config", help="Settings file (TOML).")(command)
+    return folder_option(
+        "--data-dir",
+        envvar="FACECHAIN_DATA_DIR",
+        show_envvar=True,
+        help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
+        "user data]",
+    )(command)
+
+
 def passphrase_file_option(command: Command) -> Command:
     """Add `--passphrase-file`, passed to the command as `passphrase_file: Path | None`."""
-    return click.option(
+    return file_option(
         "--passphrase-file",
-        type=click.Path(path_type=Path, exists=True, dir_okay=False),
+        exists=True,
         envvar="FACECHAIN_PASSPHRASE_FILE",
         show_envvar=True,
         help="File with the key's passphrase. Without it, FACECHAIN_PASSPHRASE is used, or you are asked.",
@@ -139,9 +165,9 @@ def trust_network_option(command: Command) -> Command:
 def trust_options(command: Command) -> Command:
     """Add `--trust` and `--trust-network`, which name the trusted certificate authorities and network."""
     command = trust_network_option(command)
-    return click.option(
+    return file_option(
         "--trust",
-        type=click.Path(path_type=Path, exists=True, dir_okay=False),
+        exists=True,
         metavar="FILE",
         help="Certificates, in PEM, of authorities whose signers you trust.",
     )(command)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from .options import gathered
+from .options import file_option, gathered, path_option
 from .output import emit, facts, plain, say
 from .progress import progress_bar
 
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 DEVICES: Final = ("auto", "cpu", "cuda")
 
-resnet_weights_option = click.option(
+resnet_weights_option = file_option(
     "--resnet-weights",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    exists=True,
     default=None,
     help="A copy of model.safetensors of timm/resnet18.a1_in1k, for when ResNet-18 is needed. [default: "
     "downloaded from huggingface.co]",
@@ -39,9 +39,9 @@ seed_option = click.option(
     default=None,
     help="Seed of the batch: 64 hex digits, or any text. [default: drawn at random and printed]",
 )
-checkpoint_option = click.option(
+checkpoint_option = path_option(
     "--checkpoint",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     default=None,
     help="Generator file or run folder. [default: the built-in generator]",
 )

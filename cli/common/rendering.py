@@ -15,7 +15,7 @@ import click
 
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ..errors import CheckFailedError, UsageError
-from .options import gathered
+from .options import gathered, path_option
 from .output import say
 from .producer_options import device_option
 from .watermarking import trustmark_models_option
@@ -50,9 +50,9 @@ def rendering_options(command: Callable[..., object]) -> Callable[..., object]:
             default=None,
             help="Seed of the batch. You need it for a private batch.  [default: the published one]",
         ),
-        click.option(
+        path_option(
             "--checkpoint",
-            type=click.Path(path_type=Path, exists=True),
+            exists=True,
             default=None,
             help="The generator that made the image: its file or run folder.  [default: the built-in generator]",
         ),

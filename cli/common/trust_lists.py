@@ -6,11 +6,9 @@ import os
 from collections.abc import Callable
 from functools import wraps
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
-import click
-
-_FILE: Final = click.Path(path_type=Path, exists=True, dir_okay=False)
+from .options import file_option
 
 
 def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
@@ -27,15 +25,15 @@ def trust_lists_option(command: Callable[..., object]) -> Callable[..., object]:
         signers, time_stamps = trust_list_files(given["data_dir"], os.environ)
         return command(**given, trust_lists=load_trust_lists(trust or signers, tsa_trust or time_stamps))
 
-    with_time_stamps = click.option(
+    with_time_stamps = file_option(
         "--tsa-trust",
-        type=_FILE,
+        exists=True,
         metavar="FILE",
         help="Certificates, in PEM, of authorities that you trust for time stamps only.  [default: the setting c2pa_tsa_trust]",
     )(run)
-    return click.option(
+    return file_option(
         "--trust",
-        type=_FILE,
+        exists=True,
         metavar="FILE",
         help="Certificates, in PEM, of authorities whose signers you trust.  [default: the setting c2pa_trust]",
     )(with_time_stamps)

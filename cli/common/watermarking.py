@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import click
 
-from .options import gathered
+from .options import folder_option, gathered
 
 if TYPE_CHECKING:
     from ...media.marks.watermarking import Watermarks
@@ -79,9 +79,9 @@ class WatermarkChoice:
 
 def trustmark_models_option(command: Command) -> Command:
     """Add `--trustmark-models`, passed to the command as `trustmark_models: Path | None`."""
-    return click.option(
+    return folder_option(
         "--trustmark-models",
-        type=click.Path(path_type=Path, exists=True, file_okay=False),
+        exists=True,
         metavar="FOLDER",
         envvar="FACECHAIN_TRUSTMARK_MODELS",
         show_envvar=True,

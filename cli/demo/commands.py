@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..common.options import examples
+from ..common.options import examples, file_option
 from ..errors import CheckFailedError
 from ..testnet.process import terminating, uninterrupted
 
@@ -23,12 +23,7 @@ SHEET: Final = Path("demo-out/contact-sheet.png")
 
 
 @click.command(epilog=examples("facechain demo", "facechain demo --sheet faces.png --keep"))
-@click.option(
-    "--sheet",
-    type=click.Path(path_type=Path, dir_okay=False),
-    default=SHEET,
-    help="Where to write the contact sheet (PNG).",
-)
+@file_option("--sheet", default=SHEET, help="Where to write the contact sheet (PNG).")
 @click.option("--keep", is_flag=True, help="Leave the network running, so that you can open its explorer.")
 def demo(*, sheet: Path, keep: bool) -> None:
     """Run a network, register synthetic faces and audit them, in one go.

@@ -10,7 +10,14 @@ import click
 from ...media.marks.trustmark_reader import TrustMarkReader
 from ...node.client.compliance import SAMPLE_IMAGES
 from ..common.hexadecimal import read_hash
-from ..common.options import api_option, data_dir_option, examples, json_option, trust_network_option
+from ..common.options import (
+    api_option,
+    data_dir_option,
+    examples,
+    json_option,
+    path_option,
+    trust_network_option,
+)
 from ..common.output import emit, note_at_end
 from ..common.trust_lists import trust_lists_option
 from ..common.trusted_network import node_client
@@ -30,15 +37,15 @@ if TYPE_CHECKING:
     ),
 )
 @click.argument("batch")
-@click.option(
+@path_option(
     "--images",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     metavar="FOLDER",
     help="Folder or zip archive with the images.  [default: those that the node holds]",
 )
-@click.option(
+@path_option(
     "--originals",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     metavar="FOLDER",
     help="The same images before marking, to check that their manifests were kept. Needs --images.",
 )

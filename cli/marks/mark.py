@@ -11,7 +11,7 @@ from ..common.failures import raise_failures
 from ..common.keyring import public_key
 from ..common.marking import mark_signer_options, open_marker
 from ..common.model_options import model_options, weights_hash
-from ..common.options import data_dir_option, examples, json_option
+from ..common.options import data_dir_option, examples, folder_option, json_option
 from ..common.output import emit, say, say_left_out
 from ..common.progress import bars
 from ..common.trusted_network import trusted_network
@@ -43,12 +43,7 @@ if TYPE_CHECKING:
     required=True,
     type=click.Path(path_type=Path, exists=True),
 )
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path, file_okay=False),
-    required=True,
-    help="Folder for the marked copies.",
-)
+@folder_option("--out", required=True, help="Folder for the marked copies.")
 @click.option(
     "--author",
     metavar="KEY",

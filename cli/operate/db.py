@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import data_dir_option, examples, json_option
+from ..common.options import data_dir_option, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, facts, say
 from ..common.progress import bars
 from ..errors import UsageError
@@ -135,12 +135,7 @@ def stats(*, data_dir: DataDir, as_json: bool) -> None:
 
 
 @db.command(epilog=examples("facechain db backup --out /backup/facechain-2026-11-23"))
-@click.option(
-    "--out",
-    required=True,
-    type=click.Path(path_type=Path, file_okay=False),
-    help="New folder for the backup.",
-)
+@folder_option("--out", required=True, help="New folder for the backup.")
 @data_dir_option
 @json_option
 def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
@@ -306,9 +301,7 @@ def snapshot() -> None:
 
 
 @snapshot.command(name="export", epilog=examples("facechain db snapshot export --out chain.snapshot"))
-@click.option(
-    "--out", required=True, type=click.Path(path_type=Path, dir_okay=False), help="New file to write."
-)
+@file_option("--out", required=True, help="New file to write.")
 @data_dir_option
 @json_option
 def export_command(*, out: Path, data_dir: DataDir, as_json: bool) -> None:

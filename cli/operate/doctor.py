@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, json_option, node_settings_options
 from ..common.output import columns, emit
 from ..errors import CommandError, ExitCode
 
@@ -25,15 +25,7 @@ _LOOPBACK_FOR_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}  # noq
 
 
 @click.command(epilog=examples("facechain doctor", "facechain doctor --data-dir /srv/facechain --json"))
-@click.option(
-    "--data-dir",
-    type=click.Path(path_type=Path, file_okay=False),
-    envvar="FACECHAIN_DATA_DIR",
-    show_envvar=True,
-    help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
-    "user data]",
-)
-@click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="Settings file (TOML).")
+@node_settings_options
 @json_option
 def doctor(*, data_dir: Path | None, config: Path | None, as_json: bool) -> int:
     """Find problems with a node, and say how to fix them.

@@ -16,6 +16,7 @@ from ..common.options import (
     LongNameOption,
     data_dir_option,
     examples,
+    file_option,
     json_option,
     key_option,
     passphrase_file_option,
@@ -109,7 +110,7 @@ network.add_command(upgrade)
     type=click.IntRange(min=0, max=2**64 - 1),
     help="Unix time of block 0 in milliseconds.  [default: now]",
 )
-@click.option("--out", type=click.Path(path_type=Path, dir_okay=False), help="File to write; must not exist.")
+@file_option("--out", help="File to write; must not exist.")
 @click.option("--dry-run", is_flag=True, help="Print the genesis without signing or writing it.")
 @passphrase_file_option
 @data_dir_option

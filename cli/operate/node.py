@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.keyring import Passphrases, open_key
-from ..common.options import examples, passphrase_file_option
+from ..common.options import examples, file_option, node_settings_options, passphrase_file_option
 from ..errors import RefusedError, UsageError
 from .node_control import status, stop
 from .pictures import picture
@@ -43,19 +43,9 @@ node.add_command(picture)
         "facechain node start --print-config",
     )
 )
-@click.option(
-    "--data-dir",
-    type=click.Path(path_type=Path, file_okay=False),
-    envvar="FACECHAIN_DATA_DIR",
-    show_envvar=True,
-    help="Data directory, which holds the store, keys and settings.  [default: the platform's folder for "
-    "user data]",
-)
-@click.option("--config", type=click.Path(path_type=Path, dir_okay=False), help="Settings file (TOML).")
-@click.option(
-    "--genesis",
-    type=click.Path(path_type=Path, dir_okay=False),
-    help="The network's genesis file. The first start copies it into the data directory.",
+@node_settings_options
+@file_option(
+    "--genesis", help="The network's genesis file. The first start copies it into the data directory."
 )
 @click.option("--peers", metavar="HOST:PORT,…", help="Peers to stay connected to.")
 @click.option(

@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, json_option, path_option
 from ..common.output import emit, say
 from ..common.producer_options import device_option, load_faces
 
@@ -16,14 +16,9 @@ from ..common.producer_options import device_option, load_faces
         "facechain ablation --data faces.zip --images 200000 --seeds 3 --count 5000 --out ablation/",
     )
 )
-@click.option(
-    "--data", type=click.Path(path_type=Path, exists=True), required=True, help="Real faces with identities."
-)
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path),
-    required=True,
-    help="Folder for the training runs. Unfinished runs in it are continued.",
+@path_option("--data", exists=True, required=True, help="Real faces with identities.")
+@path_option(
+    "--out", required=True, help="Folder for the training runs. Unfinished runs in it are continued."
 )
 @click.option(
     "--preset",

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, json_option, path_option
 from ..common.producer_options import clustering_options, load_faces, show
 
 if TYPE_CHECKING:
@@ -20,14 +20,13 @@ if TYPE_CHECKING:
         "facechain cluster --images faces.npy --clusters 0 --umap --out clusters/",
     )
 )
-@click.option(
+@path_option(
     "--images",
-    type=click.Path(path_type=Path),
     required=True,
     help="Folder or zip of synthetic faces, or a NumPy file of uint8 (N, H, W, 3), which need not fit into "
     "memory.",
 )
-@click.option("--out", type=click.Path(path_type=Path), required=True, help="Folder for the result.")
+@path_option("--out", required=True, help="Folder for the result.")
 @clustering_options
 @click.option(
     "--components", type=click.IntRange(1), default=64, help="Number of principal components to cluster in."

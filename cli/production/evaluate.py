@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import LongNameOption, examples, json_option
+from ..common.options import LongNameOption, examples, file_option, folder_option, json_option, path_option
 from ..common.output import emit, say
 from ..common.producer_options import (
     checkpoint_option,
@@ -29,9 +29,9 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
     )
 )
 @checkpoint_option
-@click.option(
+@path_option(
     "--data",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     required=True,
     help="The training data set, with identities. Generated faces are compared with its held-out people.",
 )
@@ -47,9 +47,9 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
     default=NETWORKS[:1],
     help="Feature network; may be repeated. Only 'inception' with the canonical weights gives a FID.",
 )
-@click.option(
+@file_option(
     "--inception-weights",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    exists=True,
     help="Weights of 2015 as torch-fidelity converted them. [default: torch's cache; never downloaded]",
 )
 @click.option(
@@ -68,17 +68,17 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
     help="Whether to measure distances in a feature network. Without them you get only the discriminator, "
     "pixel statistics and speed.",
 )
-@click.option(
+@folder_option(
     "--beside",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    exists=True,
     help="Output folder of an earlier evaluation of this generator. Its figures are kept unless they are "
     "measured again.",
 )
-@click.option("--out", type=click.Path(path_type=Path), help="Folder for evaluation.json and its charts.")
+@path_option("--out", help="Folder for evaluation.json and its charts.")
 @resnet_weights_option
-@click.option(
+@folder_option(
     "--dinov2-weights",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
+    exists=True,
     help="Folder with config.json and model.safetensors of facebook/dinov2-small. [default: downloaded from huggingface.co]",
 )
 @device_option

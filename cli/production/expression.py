@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from ..common.options import LongNameOption, examples, json_option
+from ..common.options import LongNameOption, examples, file_option, json_option, path_option
 from ..common.output import emit, say, show_json
 from ..common.producer_options import device_option, resnet_weights_option, show, tell_census
 from ..common.progress import progress_bar
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 PRESETS = ("fer-wide", "fer-resnet", "fer-resnet-64", "fer-compact", "tiny")
 
-classifier_option = click.option(
+classifier_option = path_option(
     "--classifier",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     default=None,
     help="Classifier file or run folder. [default: the built-in classifier]",
 )
@@ -54,20 +54,18 @@ def expression() -> None:
         "facechain expression train --data fer2013.zip --out run --resume",
     )
 )
-@click.option(
+@path_option(
     "--data",
-    type=click.Path(path_type=Path),
     required=True,
     help="Folder, zip or FER2013 table; trains on usage Training, selects on PublicTest.",
 )
-@click.option("--out", type=click.Path(path_type=Path), required=True, help="Run folder.")
+@path_option("--out", required=True, help="Run folder.")
 @click.option("--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Network and recipe.")
 @resnet_weights_option
-@click.option(
+@path_option(
     "--from",
     "parent",
     cls=LongNameOption,
-    type=click.Path(path_type=Path),
     default=None,
     help="A new run begins with the weights of this classifier or run, of the same preset and data.",
 )
@@ -166,7 +164,7 @@ def _run(run: "ExpressionRun", checkpoint_images: int) -> dict[str, Any]:
 
 @expression.command(epilog=examples("facechain expression join wide/ resnet/ --out both.safetensors"))
 @click.argument("classifiers", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
-@click.option("--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="File to write.")
+@file_option("--out", required=True, help="File to write.")
 @click.option(
     "--small", is_flag=True, help="Round the weights to 8 bits instead of 16, which halves the file."
 )
@@ -193,9 +191,8 @@ def join(*, classifiers: tuple[Path, ...], out: Path, small: bool, as_json: bool
         "facechain expression evaluate --data faces/ --classifier run/",
     )
 )
-@click.option(
+@path_option(
     "--data",
-    type=click.Path(path_type=Path),
     required=True,
     help="Labelled photographs: folder, zip or FER2013 table with classes in folders or labels.csv.",
 )
@@ -291,12 +288,7 @@ def _counts(counts: dict[str, int]) -> str:
     )
 )
 @click.argument("images", nargs=-1, required=True, type=click.Path(path_type=Path, exists=True))
-@click.option(
-    "--out",
-    type=click.Path(path_type=Path, dir_okay=False),
-    default=None,
-    help="Write a JSON line per image.",
-)
+@file_option("--out", default=None, help="Write a JSON line per image.")
 @click.option("--annotate", is_flag=True, help="Write expressions.jsonl into the batch folder IMAGES.")
 @classifier_option
 @device_option

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, json_option, path_option
 from ..common.producer_options import (
     batch_seed,
     checkpoint_option,
@@ -24,7 +24,7 @@ from ..common.progress import progress_bar
     )
 )
 @click.option("--count", type=click.IntRange(1), required=True, help="Number of images.")
-@click.option("--out", type=click.Path(path_type=Path), required=True, help="Folder for the images.")
+@path_option("--out", required=True, help="Folder for the images.")
 @click.option("--first", type=click.IntRange(0), default=0, help="Generator index of the first image.")
 @seed_option
 @checkpoint_option

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import Command, examples, json_option
+from ..common.options import Command, examples, json_option, path_option
 from ..common.output import columns, emit, facts, say
 from ..common.producer_options import device_option, load_faces
 from ..errors import UsageError
@@ -80,9 +80,9 @@ def made_private(config: "TrainingConfig") -> "TrainingConfig":
     )
 )
 @click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option(
+@path_option(
     "--data",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     required=True,
     help="The data set the run was trained on; its held-out people are the non-members.",
 )

@@ -19,6 +19,7 @@ from ..common.options import (
     gathered,
     json_option,
     passphrase_file_option,
+    path_option,
     wait_options,
 )
 from ..common.output import emit, facts, say
@@ -122,13 +123,13 @@ class _EngineOptions:
     ),
 )
 @click.option("--count", type=click.IntRange(1), default=1_000, help="Number of images in the batch.")
-@click.option("--out", type=click.Path(path_type=Path), required=True, help="Batch folder to write.")
+@path_option("--out", required=True, help="Batch folder to write.")
 @clustering_options
-@click.option(
+@path_option(
     "--reference",
     "faces",
+    exists=True,
     cls=LongNameOption,
-    type=click.Path(path_type=Path, exists=True),
     default=None,
     help="The generator's training data set. It turns on the release filter, which drops faces that are too "
     "close to a training face. Nothing computed from it is saved.",

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, file_option, folder_option, json_option, path_option
 from ..common.producer_options import load_faces, show
 
 if TYPE_CHECKING:
@@ -29,33 +29,21 @@ SEARCHER = "facechain.node.mining.search on one core"
     )
 )
 @click.argument("run", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@click.option(
-    "--out", type=click.Path(path_type=Path, dir_okay=False), required=True, help="HTML file to write."
+@file_option("--out", required=True, help="HTML file to write.")
+@folder_option(
+    "--evaluation", exists=True, help="Output folder of 'evaluate --out'. [default: the run folder]"
 )
-@click.option(
-    "--evaluation",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="Output folder of 'evaluate --out'. [default: the run folder]",
-)
-@click.option(
-    "--batch",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="A batch folder of this generator.",
-)
-@click.option(
+@folder_option("--batch", exists=True, help="A batch folder of this generator.")
+@file_option(
     "--receipt",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    exists=True,
     help="File with the output of 'submit --json' or 'produce --json', which locates the stages on the "
     "chain.",
 )
-@click.option(
-    "--ablation",
-    type=click.Path(path_type=Path, exists=True, file_okay=False),
-    help="Output folder of 'ablation --out'.",
-)
-@click.option(
+@folder_option("--ablation", exists=True, help="Output folder of 'ablation --out'.")
+@path_option(
     "--faces",
-    type=click.Path(path_type=Path, exists=True),
+    exists=True,
     help="Real faces with identities, as in the training run. Puts 64 photographs of held-out people beside the generated "
     "faces: the page is then under the data set's terms.",
 )

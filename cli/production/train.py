@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from ..common.options import LongNameOption, examples, json_option
+from ..common.options import LongNameOption, examples, json_option, path_option
 from ..common.output import say
 from ..common.producer_options import device_option, load_faces, show
 from ..common.progress import progress_bar
@@ -56,8 +56,8 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
         "torchrun --nproc-per-node 4 -m facechain.cli train --data faces.zip --out run --preset r3-attn-64",
     )
 )
-@click.option("--data", type=click.Path(path_type=Path), help="Folder, zip or CelebA root.")
-@click.option("--out", type=click.Path(path_type=Path), help="Run folder.")
+@path_option("--data", help="Folder, zip or CelebA root.")
+@path_option("--out", help="Run folder.")
 @click.option(
     "--preset", type=click.Choice(PRESETS), default=PRESETS[0], help="Networks and training recipe."
 )

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import click
 
-from ..common.options import examples, json_option
+from ..common.options import examples, file_option, folder_option, json_option
 from ..common.output import say
 from ..common.producer_options import show
 
@@ -19,12 +19,7 @@ from ..common.producer_options import show
     ),
 )
 @click.argument("data", type=click.Path(exists=True, path_type=Path))
-@click.option(
-    "--out",
-    type=click.Path(file_okay=False, path_type=Path),
-    required=True,
-    help="Folder for the model and checkpoints.",
-)
+@folder_option("--out", required=True, help="Folder for the model and checkpoints.")
 @click.option(
     "--steps", type=click.IntRange(1), default=14_000, help="Steps of the network that paints faces."
 )
@@ -45,9 +40,9 @@ from ..common.producer_options import show
 @click.option(
     "--resume", is_flag=True, help="Continue from the newest checkpoint in --out; repeat the other options."
 )
-@click.option(
+@file_option(
     "--detector",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    exists=True,
     help="YuNet's file, which aligns the faces and labels their pose. [default: from huggingface.co]",
 )
 @json_option

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ..common.auditing import images_of_batch, run_audit
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from ..common.options import LongNameOption, api_option, data_dir_option, examples, file_option, json_option
 from ..common.output import emit_report
 from ..common.rendering import render_again, rendering_options
 from ..common.saved_proof import write_proof
@@ -43,16 +43,14 @@ _RENDERED: Final = {
 )
 @click.argument("subject")
 @click.argument("more", nargs=-1)
-@click.option(
+@file_option(
     "--proof",
-    type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
     help="Save a proof of the result for `facechain verify`. This also works for an image that is not "
     "registered.",
 )
-@click.option(
+@file_option(
     "--out",
-    type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
     help="Write a line for each image to a .csv or .jsonl file. Images that already have a line are skipped.",
 )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ...node.client.auditing.header_chain import HeaderChain, sync_headers
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, json_option
+from ..common.options import LongNameOption, api_option, data_dir_option, examples, file_option, json_option
 from ..common.output import emit, facts, say
 from ..common.trusted_network import trusted_network
 
@@ -31,11 +31,10 @@ def headers() -> None:
         "facechain headers sync --out chain.fcheaders --api https://node.example:7441 --json",
     )
 )
-@click.option(
+@file_option(
     "--out",
     cls=LongNameOption,
     required=True,
-    type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
     help="File of headers. An existing one is checked and extended.",
 )

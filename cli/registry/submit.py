@@ -15,6 +15,7 @@ from ..common.options import (
     examples,
     json_option,
     passphrase_file_option,
+    path_option,
     wait_options,
 )
 from ..common.output import emit, facts, plain, say
@@ -59,11 +60,7 @@ __all__ = (
         "facechain submit --resume",
     )
 )
-@click.option(
-    "--batch",
-    type=click.Path(path_type=Path),
-    help="Folder, zip archive or image, or a folder that `facechain produce` wrote.",
-)
+@path_option("--batch", help="Folder, zip archive or image, or a folder that `facechain produce` wrote.")
 @click.option("--resume", is_flag=True, help="Continue all unfinished batches in the outbox.")
 @click.option(
     "--key",

@@ -9,7 +9,7 @@ import click
 
 from ...node.client.auditing.audit import Audit, Result
 from ...node.client.auditing.trust_store import trust_store
-from ..common.options import LongNameOption, data_dir_option, examples, json_option
+from ..common.options import LongNameOption, data_dir_option, examples, file_option, json_option
 from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     "image", metavar="IMAGE|ROLE_PROOF", type=click.Path(path_type=Path, dir_okay=False, exists=True)
 )
 @click.argument("proof", required=False, type=click.Path(path_type=Path, dir_okay=False, exists=True))
-@click.option(
+@file_option(
     "--headers",
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    exists=True,
     metavar="FILE",
     help="File from `facechain headers sync`. The proof must be on that chain.",
 )

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ..common.keyring import NEW_PASSPHRASE, Passphrases, ledger_key_info, open_key
-from ..common.options import data_dir_option, examples, json_option, passphrase_file_option, signing_options
+from ..common.options import (
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    passphrase_file_option,
+    path_option,
+    signing_options,
+)
 from ..common.output import columns, emit, facts, say
 from ..common.statements import say_and_report
 from ..errors import RefusedError
@@ -106,14 +114,14 @@ def show(name: str, *, data_dir: DataDir, as_json: bool) -> None:
     )
 )
 @NAME_ARGUMENT
-@click.option("--out", type=click.Path(path_type=Path), required=True, help="File to write; must not exist.")
+@path_option("--out", required=True, help="File to write; must not exist.")
 @passphrase_file_option
 @click.option(
     "--new-passphrase", is_flag=True, help="Encrypt the copy under another passphrase, asked for twice."
 )
-@click.option(
+@file_option(
     "--new-passphrase-file",
-    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    exists=True,
     help=f"File with the copy's passphrase; otherwise {NEW_PASSPHRASE}, otherwise the prompt.",
 )
 @data_dir_option

@@ -15,6 +15,7 @@ from ..common.options import (
     api_option,
     data_dir_option,
     examples,
+    file_option,
     json_option,
     signing_options,
 )
@@ -219,11 +220,10 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     metavar="HEIGHT",
     help="Height to check.  [default: the tip's]",
 )
-@click.option(
+@file_option(
     "--out",
     cls=LongNameOption,
     required=True,
-    type=click.Path(path_type=Path, dir_okay=False),
     metavar="FILE",
     help="File for the proof, which `facechain verify` checks without a node.",
 )

@@ -15,6 +15,8 @@ from ..common.options import (
     api_option,
     data_dir_option,
     examples,
+    file_option,
+    folder_option,
     json_option,
     passphrase_file_option,
     signing_options,
@@ -29,10 +31,9 @@ if TYPE_CHECKING:
     from ...node.client.viewing import Opener
     from ...node.settings.data_dir import DataDir
 
-OUT = click.option(
+OUT = file_option(
     "--out",
     cls=LongNameOption,
-    type=click.Path(path_type=Path, dir_okay=False),
     required=True,
     metavar="FILE",
     help="New file to write. Only you can read it.",
@@ -92,10 +93,10 @@ def key(*, out: Path, no_passphrase: bool, passphrase_file: Path | None, as_json
 )
 @click.argument("batch")
 @click.argument("viewer")
-@click.option(
+@file_option(
     "--content-key",
+    exists=True,
     cls=LongNameOption,
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
     help="The batch's content key: a file of 32 bytes that only you can read.  [default: that of `submit "
     "--encrypt`]",
@@ -164,10 +165,10 @@ def grant(
 
 @view.command("open", epilog=examples("facechain view open 51ac…7e --view-key viewer.pem --out batch.key"))
 @click.argument("grant_id", metavar="GRANT")
-@click.option(
+@file_option(
     "--view-key",
+    exists=True,
     cls=LongNameOption,
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
     required=True,
     metavar="FILE",
     help="The viewer's key, from `view key`.",
@@ -218,25 +219,20 @@ def open_grant(
     )
 )
 @click.argument("subject", metavar="IMAGE|BATCH")
-@click.option(
-    "--view-key",
-    cls=LongNameOption,
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
-    metavar="FILE",
-    help="The viewer's key, from `view key`.",
+@file_option(
+    "--view-key", exists=True, cls=LongNameOption, metavar="FILE", help="The viewer's key, from `view key`."
 )
-@click.option(
+@file_option(
     "--content-key",
+    exists=True,
     cls=LongNameOption,
-    type=click.Path(path_type=Path, dir_okay=False, exists=True),
     metavar="FILE",
     help="Decrypt with the batch's content key, from `view open`.",
 )
 @click.option("--key", metavar="NAME", help="Decrypt with the key that registered the batch.")
-@click.option(
+@folder_option(
     "--out",
     cls=LongNameOption,
-    type=click.Path(path_type=Path, file_okay=False),
     required=True,
     metavar="FOLDER",
     help="Folder for the images. Existing files are not overwritten.",

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from ..common.options import LongNameOption, examples, json_option
+from ..common.options import LongNameOption, examples, file_option, folder_option, json_option
 from ..common.output import columns, emit, say
 from ..errors import CheckFailedError, CommandError, NotFoundError, UsageError
 from .founding import WALLET_KEYS
@@ -39,11 +39,10 @@ def _root(_context: click.Context, _parameter: click.Parameter, value: Path | No
     return default_data_dir().with_name(FOLDER)
 
 
-dir_option = click.option(
+dir_option = folder_option(
     "--dir",
     "root",
     cls=LongNameOption,
-    type=click.Path(path_type=Path, file_okay=False),
     envvar="FACECHAIN_TESTNET_DIR",
     show_envvar=True,
     callback=_root,
@@ -99,9 +98,8 @@ def testnet() -> None:
     is_flag=True,
     help="Give each node a host of its own: a network namespace on a bridge. Needs root, iproute2 and iptables.",
 )
-@click.option(
+@file_option(
     "--scenario",
-    type=click.Path(path_type=Path, dir_okay=False),
     help="TOML file with faults to apply, step by step, once all nodes are running (docs/testnet.md).",
 )
 @click.option(
