@@ -152,14 +152,20 @@ def wait_options(command: Command) -> Command:
     )(with_timeout)
 
 
-def trust_network_option(command: Command) -> Command:
-    """Add `--trust-network`, passed to the command as `trust_network: str | None`."""
+def network_option(*names: str, **settings: Any) -> Callable[[Command], Command]:
+    """Return a `click.option` that names the trusted network by its genesis file or its id."""
     return click.option(
-        "--trust-network",
+        *names,
         metavar="ID|FILE",
         help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
         "directory]",
-    )(command)
+        **settings,
+    )
+
+
+def trust_network_option(command: Command) -> Command:
+    """Add `--trust-network`, passed to the command as `trust_network: str | None`."""
+    return network_option("--trust-network")(command)
 
 
 def trust_options(command: Command) -> Command:

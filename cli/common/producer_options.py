@@ -51,6 +51,21 @@ micro_batch_option = click.option(
     default=64,
     help="Images per call of the generator. It affects rounding, so it is recorded on the chain.",
 )
+training_holdout_option = click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of the people who are held out from training.",
+)
+evaluation_holdout_option = click.option(
+    "--holdout-share",
+    type=click.FloatRange(0, 0.9),
+    default=0.125,
+    help="Share of held-out people. It must be the same as in training.",
+)
+checkpoint_images_option = click.option(
+    "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
+)
 
 
 def clustering_options(command: Callable[..., object]) -> Callable[..., object]:

@@ -7,7 +7,7 @@ import click
 
 from ..common.options import examples, json_option, path_option
 from ..common.output import emit, say
-from ..common.producer_options import device_option, load_faces
+from ..common.producer_options import device_option, load_faces, training_holdout_option
 
 
 @click.command(
@@ -35,12 +35,7 @@ from ..common.producer_options import device_option, load_faces
     help="Faces to generate for each distance and for clustering.",
 )
 @click.option("--clusters", type=click.IntRange(2), default=125, help="Number of clusters.")
-@click.option(
-    "--holdout-share",
-    type=click.FloatRange(0, 0.9),
-    default=0.125,
-    help="Share of the people who are held out from training.",
-)
+@training_holdout_option
 @device_option
 @json_option
 def ablation(

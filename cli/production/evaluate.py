@@ -10,6 +10,7 @@ from ..common.output import emit, say
 from ..common.producer_options import (
     checkpoint_option,
     device_option,
+    evaluation_holdout_option,
     load_faces,
     resnet_weights_option,
 )
@@ -52,12 +53,7 @@ NETWORKS = ("efficientnet-lite0", "inception", "dlib-face", "resnet18", "dinov2"
     exists=True,
     help="Weights of 2015 as torch-fidelity converted them. [default: torch's cache; never downloaded]",
 )
-@click.option(
-    "--holdout-share",
-    type=click.FloatRange(0, 0.9),
-    default=0.125,
-    help="Share of held-out people. It must be the same as in training.",
-)
+@evaluation_holdout_option
 @click.option(
     "--rounds", type=click.IntRange(0), default=5, help="Resamples for the interval of a Fréchet distance."
 )

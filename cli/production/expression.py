@@ -8,7 +8,13 @@ import click
 
 from ..common.options import LongNameOption, examples, file_option, json_option, path_option
 from ..common.output import emit, say, show_json
-from ..common.producer_options import device_option, resnet_weights_option, show, tell_census
+from ..common.producer_options import (
+    checkpoint_images_option,
+    device_option,
+    resnet_weights_option,
+    show,
+    tell_census,
+)
 from ..common.progress import progress_bar
 from ..common.stopping import exit_code_of, stop_on_signals
 from ..errors import ExitCode, UsageError
@@ -85,9 +91,7 @@ def expression() -> None:
     help="Peak learning rate. [default: the preset's]",
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
-@click.option(
-    "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
-)
+@checkpoint_images_option
 @click.option("--resume", is_flag=True, help="Continue from the newest checkpoint in --out.")
 @click.option("--dry-run", is_flag=True, help="Print the resolved configuration and stop.")
 @device_option

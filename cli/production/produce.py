@@ -28,6 +28,7 @@ from ..common.producer_options import (
     checkpoint_option,
     clustering_options,
     device_option,
+    evaluation_holdout_option,
     load_faces,
     micro_batch_option,
     seed_option,
@@ -140,12 +141,7 @@ class _EngineOptions:
     default=1e-5,
     help="Share of pairs of different people that the release filter may take for a match.",
 )
-@click.option(
-    "--holdout-share",
-    type=click.FloatRange(0, 0.9),
-    default=0.125,
-    help="Share of held-out people. It must be the same as in training.",
-)
+@evaluation_holdout_option
 @click.option(
     "--filter",
     "filter_kind",

@@ -11,7 +11,13 @@ from click.core import ParameterSource
 
 from ..common.options import LongNameOption, examples, json_option, path_option
 from ..common.output import say
-from ..common.producer_options import device_option, load_faces, show
+from ..common.producer_options import (
+    checkpoint_images_option,
+    device_option,
+    load_faces,
+    show,
+    training_holdout_option,
+)
 from ..common.progress import progress_bar
 from ..common.stopping import exit_code_of, stop_on_signals
 from ..errors import ExitCode
@@ -65,15 +71,8 @@ IMPROVES = ("ppsa-perceptual", "ppsa-matching", "ppsa-adapt")
     "--images", type=click.IntRange(1), default=None, help="Length of the run. [default: the preset's]"
 )
 @click.option("--seed", type=click.IntRange(0), default=0, help="Seed for initial weights, order and noise.")
-@click.option(
-    "--holdout-share",
-    type=click.FloatRange(0, 0.9),
-    default=0.125,
-    help="Share of the people who are held out from training.",
-)
-@click.option(
-    "--checkpoint-images", type=click.IntRange(1), default=50_000, help="Images between two checkpoints."
-)
+@training_holdout_option
+@checkpoint_images_option
 @click.option(
     "--resume",
     is_flag=True,

@@ -8,7 +8,15 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from ..common.auditing import images_of_batch, run_audit
-from ..common.options import LongNameOption, api_option, data_dir_option, examples, file_option, json_option
+from ..common.options import (
+    LongNameOption,
+    api_option,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    network_option,
+)
 from ..common.output import emit_report
 from ..common.rendering import render_again, rendering_options
 from ..common.saved_proof import write_proof
@@ -60,15 +68,7 @@ _RENDERED: Final = {
     help="Generate the image again and compare the pixels. Needs the extra 'producer'.",
 )
 @rendering_options
-@click.option(
-    "--trust-network",
-    "--network",
-    "trust_network",
-    cls=LongNameOption,
-    metavar="ID|FILE",
-    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
-    "directory]",
-)
+@network_option("--trust-network", "--network", "trust_network", cls=LongNameOption)
 @api_option
 @data_dir_option
 @json_option

@@ -9,7 +9,14 @@ import click
 
 from ...node.client.auditing.audit import Audit, Result
 from ...node.client.auditing.trust_store import trust_store
-from ..common.options import LongNameOption, data_dir_option, examples, file_option, json_option
+from ..common.options import (
+    LongNameOption,
+    data_dir_option,
+    examples,
+    file_option,
+    json_option,
+    network_option,
+)
 from ..common.output import emit_report
 from ..common.trusted_network import trusted_network
 from ..errors import UsageError
@@ -43,15 +50,7 @@ if TYPE_CHECKING:
     metavar="HEIGHT",
     help="For a role proof: the height to check.  [default: that of the proof]",
 )
-@click.option(
-    "--network",
-    "--trust-network",
-    "network",
-    cls=LongNameOption,
-    metavar="ID|FILE",
-    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
-    "directory]",
-)
+@network_option("--network", "--trust-network", "network", cls=LongNameOption)
 @data_dir_option
 @json_option
 def verify(

@@ -17,6 +17,7 @@ from ..common.options import (
     examples,
     file_option,
     json_option,
+    network_option,
     signing_options,
 )
 from ..common.output import columns, emit
@@ -227,12 +228,7 @@ def list_roles(*, at: int | None, api: str, data_dir: DataDir, as_json: bool) ->
     metavar="FILE",
     help="File for the proof, which `facechain verify` checks without a node.",
 )
-@click.option(
-    "--network",
-    metavar="ID|FILE",
-    help="The network that you trust: its genesis file or its id.  [default: genesis.json in the data "
-    "directory]",
-)
+@network_option("--network")
 @api_option
 @data_dir_option
 @json_option
