@@ -41,75 +41,66 @@ class Field(Protocol):
         """Convert a decoded MessagePack value to the field's type. Raises DecodeError if it is invalid."""
 
 
-@dataclass(frozen=True, slots=True)
-class Uint:
-    """Unsigned integer of `bits` bits."""
+class _Scalar:
+    """Base of the field types that are encoded as one value without arrays, by default the value itself."""
 
-    bits: int
+    __slots__ = ()
 
     max_items: ClassVar[int] = 0
     depth: ClassVar[int] = 0
 
+    def put(self, value: Any) -> object:
+        return value
+
+
+@dataclass(frozen=True, slots=True)
+class Uint(_Scalar):
+    """Unsigned integer of `bits` bits."""
+
+    bits: int
+
     @property
     def max_bytes(self) -> int:
         return 1 + self.bits // 8
-
-    def put(self, value: int) -> object:
-        return value
 
     def take(self, value: object, name: str) -> int:
         return as_uint(value, name, self.bits)
 
 
 @dataclass(frozen=True, slots=True)
-class Fixed:
+class Fixed(_Scalar):
     """Byte string of exactly `size` bytes."""
 
     size: int
 
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
-
     @property
     def max_bytes(self) -> int:
         return _prefix(self.size) + self.size
-
-    def put(self, value: bytes) -> object:
-        return value
 
     def take(self, value: object, name: str) -> bytes:
         return as_bytes(value, name, size=self.size)
 
 
 @dataclass(frozen=True, slots=True)
-class Octets:
+class Octets(_Scalar):
     """Byte string of at most `size` bytes."""
 
     size: int
 
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
-
     @property
     def max_bytes(self) -> int:
         return _prefix(self.size) + self.size
-
-    def put(self, value: bytes) -> object:
-        return value
 
     def take(self, value: object, name: str) -> bytes:
         return as_bytes(value, name, max_size=self.size)
 
 
 @dataclass(frozen=True, slots=True)
-class Packed:
+class Packed(_Scalar):
     """Tuple of at most `items` byte strings of `size` bytes each, packed as one byte string."""
 
     size: int
     items: int
-
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
 
     @property
     def max_bytes(self) -> int:
@@ -157,48 +148,35 @@ class Blobs:
 
 
 @dataclass(frozen=True, slots=True)
-class Text:
+class Text(_Scalar):
     """Printable UTF-8 text of at most `size` bytes."""
 
     size: int
 
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
-
     @property
     def max_bytes(self) -> int:
         return _prefix(self.size) + self.size
-
-    def put(self, value: str) -> object:
-        return value
 
     def take(self, value: object, name: str) -> str:
         return as_text(value, name, max_bytes=self.size)
 
 
 @dataclass(frozen=True, slots=True)
-class Flag:
+class Flag(_Scalar):
     """The type of a wire message field whose value is a boolean."""
 
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
     max_bytes: ClassVar[int] = 1
-
-    def put(self, value: bool) -> object:  # noqa: FBT001 - the value itself
-        return value
 
     def take(self, value: object, name: str) -> bool:
         return as_bool(value, name)
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class Choice(_Scalar):
     """A member of the enumeration `values`, whose numbers must be below 128."""
 
     values: type[IntEnum]
 
-    max_items: ClassVar[int] = 0
-    depth: ClassVar[int] = 0
     max_bytes: ClassVar[int] = 1
 
     def put(self, value: IntEnum) -> object:
