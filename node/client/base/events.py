@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from .answers import AnswerError, Fields, Receipt
 from .errors import UnreachableError
-from .http import NodeBusy
+from .http import NodeBusy, split_events
 
 if TYPE_CHECKING:
     from .api import NodeApi
@@ -69,13 +69,16 @@ async def follow(
         UnreachableError: the first connection failed, or reconnecting failed for `patience_seconds`.
     """
     clock = asyncio.get_running_loop().time
+    query = {} if statement is None else {"statement": statement.hex()}
     tip: bytes | None = None
     pause = PAUSE_SECONDS
     lost_at: float | None = None
     while True:
         try:
-            async with aclosing(_connection(api, statement)) as events:
-                async for event in events:
+            lines = api.lines(PATH, query, media=MEDIA, silence_seconds=SILENCE_SECONDS)
+            async with aclosing(split_events(lines)) as events:
+                async for kind, data in events:
+                    event = _event(kind, data)
                     pause, lost_at = PAUSE_SECONDS, None
                     if isinstance(event, TipEvent):
                         if event.hash == tip:
@@ -92,22 +95,6 @@ async def follow(
         lost_at = lost_at or clock()
         await asyncio.sleep(pause)
         pause = min(2 * pause, PAUSE_SECONDS_MAX)
-
-
-async def _connection(api: NodeApi, statement: bytes | None) -> AsyncGenerator[Event, None]:
-    """Yield the events of one connection."""
-    query = {} if statement is None else {"statement": statement.hex()}
-    kind, data = "", ""
-    async with aclosing(api.lines(PATH, query, media=MEDIA, silence_seconds=SILENCE_SECONDS)) as lines:
-        async for line in lines:
-            name, _, value = line.partition(":")
-            if name == "event":
-                kind = value.strip()
-            elif name == "data":
-                data += f"{value}\n"
-            elif not line and data:
-                yield _event(kind, data)
-                kind, data = "", ""
 
 
 def _event(kind: str, data: str) -> Event:

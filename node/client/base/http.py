@@ -202,16 +202,10 @@ class Connection:
 
     async def events(self) -> AsyncGenerator[tuple[str, Any], None]:
         """Yield the name and data of each server-sent event until the stream ends. The first is the current tip."""
-        name = ""
-        async with aclosing(
-            self.lines("/v1/events", {}, media="text/event-stream", silence_seconds=EVENT_SECONDS)
-        ) as lines:
-            async for line in lines:
-                field, _, value = line.partition(": ")
-                if field == "event":
-                    name = value
-                elif field == "data":
-                    yield name, _parse_json(value.encode())
+        lines = self.lines("/v1/events", {}, media="text/event-stream", silence_seconds=EVENT_SECONDS)
+        async with aclosing(split_events(lines)) as events:
+            async for name, data in events:
+                yield name, _parse_json(data.encode())
 
     def _send(
         self,
@@ -272,6 +266,21 @@ def read_answer(request: str, status: int, headers: Mapping[str, str], content: 
 
 def _is_success(status: int) -> bool:
     return 200 <= status < 300
+
+
+async def split_events(lines: AsyncGenerator[str, None]) -> AsyncGenerator[tuple[str, str], None]:
+    """Yield the name and the data text of each server-sent event in `lines`, and close `lines` at the end."""
+    name, data = "", ""
+    async with aclosing(lines):
+        async for line in lines:
+            field, _, value = line.partition(":")
+            if field == "event":
+                name = value.strip()
+            elif field == "data":
+                data += f"{value}\n"
+            elif not line and data:
+                yield name, data
+                name, data = "", ""
 
 
 def _parse_json(content: bytes) -> Any:
