@@ -14,7 +14,7 @@ from typing import Final
 M_TRIM_THRESHOLD: Final = -1
 M_MMAP_THRESHOLD: Final = -3
 M_ARENA_MAX: Final = -8
-"""Like the two constants above, a parameter number of mallopt(3)."""
+"""The parameter number with which mallopt(3) limits the number of malloc arenas."""
 
 LARGE_BYTES: Final = 384 * 2**10
 """The mmap threshold: allocations of at least this size get their own mapping.

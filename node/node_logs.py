@@ -23,7 +23,7 @@ LOG_FILES_KEPT = 4
 REPEAT_SECONDS = 60.0
 IS_NEWS = "facechain_is_news"
 REPEATS_KEPT = 256
-"""Most distinct messages that the filter for repeated warnings remembers."""
+"""Maximum number of distinct messages that the filter for repeated warnings remembers."""
 
 _LINE = "%(asctime)s %(levelname)-7s %(name)s: %(message)s"
 
@@ -121,7 +121,7 @@ def reopen_log_files() -> None:
 
 
 def start_logging(path: Path, *, level: str, as_json: bool) -> None:
-    """Send this process's log to the file and to standard error."""
+    """Send this process's log to the file `path` and to standard error."""
     formatter = JsonFormatter() if as_json else LineFormatter(_LINE)
     handlers: tuple[logging.Handler, ...] = (
         PatientFileHandler(path, maxBytes=LOG_FILE_BYTES_MAX, backupCount=LOG_FILES_KEPT, encoding="utf-8"),

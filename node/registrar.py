@@ -58,7 +58,7 @@ _ADVICE_OVER_HTTP: Final = (
     ("mark it without a watermark", "add watermark=false"),
     ("mark it without another one", "add watermark=false"),
 )
-"""Replacements that turn the library's advice into the query parameters of `POST /v1/marked-images`."""
+"""Text replacements that make the client's error advice name the query parameters of `POST /v1/marked-images`."""
 _STOPPING: Final = "this node is stopping; try again"
 
 

@@ -337,7 +337,7 @@ class Node:
 
     @property
     def equivocations(self) -> Equivocations:
-        """The evidence of keys that signed two blocks or statements for the same position."""
+        """The evidence that a key signed two conflicting blocks, or two statements with the same sequence number."""
         return self.hub.sync.equivocations
 
     @property

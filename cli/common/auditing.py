@@ -67,7 +67,10 @@ def detect_each(
 
 
 def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, ...]:
-    """If the audited hash is really the id of a batch or group, return its images' pixel hashes; otherwise ()."""
+    """Return the pixel hashes, in hex, of the batch whose id the user gave instead of an image's hash.
+
+    Return () if the audited hash is not the id of a batch or of a multi-statement submission.
+    """
     from ...node.client.auditing.batches import pixel_hashes
     from ...node.client.base.access import ask_node
     from ...node.client.submitting.outbox import Outbox
@@ -79,6 +82,6 @@ def images_of_batch(found: Audit, *, api: str, data_dir: DataDir) -> tuple[str, 
 
 
 def trusted_and_kept(trust_network: str | None, data_dir: DataDir) -> tuple[bytes | None, Keeper | None]:
-    """Return the id of the trusted network and its trust store in the data directory. Either may be None."""
+    """Return the id of the trusted network and its trust store. Both are None if no network is trusted."""
     trusted = trusted_network(trust_network, data_dir)
     return trusted, trust_store(trusted, data_dir)

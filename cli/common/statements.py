@@ -60,7 +60,10 @@ def say_and_report(
     as_json: bool,
     author: LedgerKey | None = None,
 ) -> None:
-    """Sign a statement, submit it and print its receipt. Pass `author` if `key` has already been decrypted."""
+    """Sign a statement, submit it and print its receipt, in which `what` labels the statement's id.
+
+    `key` is the signing key's name or path. If that key is already decrypted, pass it as `author`.
+    """
     from ...node.client.base.access import ask_node
 
     opened = author or open_key(data_dir, key, passphrases)

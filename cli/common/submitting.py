@@ -143,7 +143,11 @@ def deliver(
 
 
 def open_author(target: Target, name: str) -> LedgerKey:
-    """Decrypt the key that signs a batch. `name` is empty for a batch that a program left in the outbox."""
+    """Decrypt the key `name` that signs a batch.
+
+    Raise UsageError if `name` is empty, as it is for outbox batches that were submitted through the Python
+    API.
+    """
     if not name:
         raise UsageError(
             "this batch was submitted by a program, so its key is not known",

@@ -158,7 +158,10 @@ class Demonstration:
             raise CheckFailedError(f"facechain produce failed with exit code {done.returncode}")
 
     def _wait_for_agreement(self, face: bytes) -> Registered:
-        """Wait until all nodes have the same tip, and the batch with the pixel hash `face` in the same block."""
+        """Wait until all nodes have the same tip, and return the batch that registers the pixel hash `face`.
+
+        Raise CheckFailedError if the nodes have that batch in different blocks.
+        """
         self.say("3/6 waiting until every node has the block")
         batches = asyncio.run(self._registered_everywhere(face))
         registered = batches[0]

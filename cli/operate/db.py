@@ -74,7 +74,7 @@ def _verified(report: Verification) -> dict[str, object]:
 
 
 def _in_order(report: Verification) -> list[Check]:
-    """Sort the checks by level. They run in another order: pages (level 1) are read before the store is opened."""
+    """Return the checks of `db verify` sorted by level, which is not the order in which they ran."""
     return sorted(report.checks, key=lambda item: item.level)
 
 
@@ -155,7 +155,7 @@ def backup(*, out: Path, data_dir: DataDir, as_json: bool) -> None:
 
 
 def _emit_copy(content: dict[str, object], done: Backup, *, others: str, as_json: bool) -> None:
-    """Print a backup or restore; `others` is the JSON key for what was not copied."""
+    """Print the result of a backup or restore. `others` is the JSON key that lists what was not copied."""
     rows = [
         *content.items(),
         *(

@@ -103,10 +103,10 @@ class _Lines:
         self._pending.clear()
 
     def is_broken_off(self, start: str) -> bool:
-        """Return whether the unparsed rest is one incomplete last line, which is safe to truncate.
+        """Return whether all that could not be parsed in the `audit --out` file is one incomplete last line.
 
-        If the file has no earlier results or header row, the line must match `start`, the beginning of our
-        output.
+        Such a line is safe to truncate. If the file has no results or header row, the line must also match
+        `start`, the text with which `audit` begins a new file.
         """
         if len(self._pending) != 1 or self.is_ended:
             return False

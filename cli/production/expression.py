@@ -244,7 +244,10 @@ def evaluate(
 def _without_copies(
     faces: "LabelledFaces", chosen: "LabelledFaces", probabilities: "Probabilities"
 ) -> dict[str, Any]:
-    """Score only the images that are not exact copies of training images. Return {} if that does not apply."""
+    """Score a classifier on those images of `chosen` that are not exact copies of training images.
+
+    Return {} if none or all of them are copies, or if `chosen` includes the training set.
+    """
     from ...gan.expression.faces import TRAINING
     from ...gan.expression.scores import score
 

@@ -177,7 +177,7 @@ def train(
 
 @contextmanager
 def _group(out: Path, device: str) -> "Iterator[Group]":
-    """Join the distributed training group. The leading process locks the run folder."""
+    """Join the process group for distributed training and yield it. The leading process locks the output folder `out`."""
     from ...gan.training.distributed import open_group
     from ...gan.training.run_lock import held
 

@@ -144,7 +144,10 @@ class Agreement:
         self._goal: Tip | None = None
 
     async def reached(self, views: Sequence[NodeView]) -> bool:
-        """Return whether all nodes answer and have the target block. If none has it any more, choose a new target."""
+        """Return whether all nodes answer and have the goal block, which was the best tip at an earlier poll.
+
+        If no node has that block any more, the next call chooses a new goal.
+        """
         tips = _tips(views)
         if not tips or any(view.status is None for view in views):
             return False

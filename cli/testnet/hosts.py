@@ -246,7 +246,7 @@ def _interfaces() -> dict[str, str]:
 
 
 def _routes() -> list[ipaddress.IPv4Network]:
-    """Return the destinations of this machine's IPv4 routes, except those wider than `ROUTE_BITS_MIN` bits."""
+    """Return the destinations of this machine's IPv4 routes whose prefix has at least `ROUTE_BITS_MIN` bits."""
     listed = json.loads(run("ip", "-json", "-4", "route", "show", "table", "all") or "[]")
     networks = [ipaddress.IPv4Network(item["dst"]) for item in listed if item["dst"] != "default"]
     return [network for network in networks if network.prefixlen >= ROUTE_BITS_MIN]

@@ -44,7 +44,7 @@ class Namespaces:
         return self._host(name).inside(*command)
 
     def divide(self, record: NetworkRecord, names: Sequence[str]) -> None:
-        """Apply the record's partition to the packet filters of all hosts, also those of stopped nodes."""
+        """Set every node's packet filter to enforce the network partition in `record`, even if the node is stopped."""
         for name in record.nodes:
             host = self._host(name)
             host.let_in()

@@ -145,7 +145,7 @@ def _spans(group: Sequence[str], known: Sequence[str]) -> str:
 
 
 def _fitting(views: Sequence[NodeView], names: Mapping[str, str], room: int) -> list[NodeView]:
-    """Choose at most `room` nodes to show, preferring those that are silent, on a fork or behind."""
+    """Choose at most `room` nodes for the status table, preferring those that do not answer, are on a fork or lag."""
 
     def trouble(view: NodeView) -> int:
         name = names.get(view.node.name, "")

@@ -48,7 +48,7 @@ ENVIRONMENT_PREFIX: Final = "FACECHAIN_NODE_"
 CONFIG_VARIABLE: Final = "FACECHAIN_NODE_CONFIG"
 """The environment variable that names a configuration file to use instead of the data directory's."""
 FOREIGN_VARIABLES: Final = ("START_", "CONFIG", "PORT", "SERVICE_")
-"""Variables that continue like this after `FACECHAIN_NODE_` are ignored.
+"""Environment variables that start with `FACECHAIN_NODE_` plus one of these prefixes are not node settings.
 
 They are command options, or are set by Docker and Kubernetes for a service called facechain-node.
 """

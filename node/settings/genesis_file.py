@@ -232,7 +232,7 @@ def write_document(path: Path, document: GenesisDocument, *, replace_existing: b
 
 
 def params_to_json(params: Params) -> dict[str, int | str]:
-    """Return the parameters by name: retarget by its name, compact bits in hex, the rest as numbers."""
+    """Return consensus parameters as JSON: the retarget rule as its name, difficulty bits in hex, the rest as numbers."""
     numbers = {item.name: int(getattr(params, item.name)) for item in fields(params)}
     content: dict[str, int | str] = {
         name: number for name, number in numbers.items() if number or name not in ADDED_PARAMS

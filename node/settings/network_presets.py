@@ -22,7 +22,7 @@ DEFAULT_VERSION: Final = SECOND_VERSION
 """The protocol version with which a new network starts by default."""
 
 SHARED_PRODUCERS_MIN: Final = 3
-"""Least number of producers at which the standard preset limits each producer's share of the blocks."""
+"""Minimum number of producers at which the standard preset limits each producer's share of the blocks."""
 SHARE: Final = 2
 
 AUTHOR_DAY_BYTES: Final = 64 * 2**20

@@ -28,7 +28,11 @@ _REFUSALS: Final = {
 
 
 def draft_attestation(found: Audit, *, claim: int, note: str) -> tuple[Story, Attestation]:
-    """Return the provenance of registration number `claim` of a verified image, and the payload that attests it."""
+    """Build the payload that attests that a verified image was reproduced.
+
+    `claim` is the index of one of the image's registrations. Return that registration's provenance and the
+    payload.
+    """
     story = _verified_provenance(found, claim)
     payload = Attestation(
         batch=story.batch, record=story.record_index, pixel_hash=story.record.pixel_hash, note=note

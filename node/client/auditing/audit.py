@@ -78,7 +78,7 @@ class Audit:
 
     @property
     def erased_by(self) -> bytes | None:
-        """The key at whose request nodes erased the file of the primary claim; None if no request is shown."""
+        """The key that asked nodes to erase the file of the `primary` registration; None if none is shown."""
         from ....consensus.audit.provenance import erased_by
 
         story = None if self.primary is None else self.primary.story
@@ -113,7 +113,7 @@ async def audit_image(
 ) -> Audit:
     """Audit an image: by its hashes, then by its watermark and its perceptual hash.
 
-    `ready` is as in `audit_hash`, for `image.digest`.
+    `ready` is evidence for `image.digest` that was already fetched or verified, if there is any.
     """
     from ....media.verdict.lookup import look_up
     from .registry import RemoteRegistry

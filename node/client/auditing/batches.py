@@ -15,7 +15,11 @@ if TYPE_CHECKING:
 
 
 async def pixel_hashes(client: NodeApi, outbox: Outbox, digest: bytes) -> tuple[bytes, ...]:
-    """Return the pixel hashes of a batch, or of all parts of a submission in the outbox. Empty for any other id."""
+    """Return the pixel hashes of the images in the batch with the id `digest`.
+
+    `digest` may also be the id of a submission in the outbox that was split into several batches. For any
+    other id, the result is empty.
+    """
     parts = [await _pixel_hashes(client, batch) for batch in outbox.parts_of(digest) or (digest,)]
     # A submission with a missing part must not count as verified.
     return tuple(image for part in parts for image in part) if all(parts) else ()

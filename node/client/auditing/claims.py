@@ -29,10 +29,10 @@ Claims: TypeAlias = "dict[bytes, Evidence]"
 """Maps each registration's proof file to its decoded evidence, oldest registration first."""
 
 CLAIMS_MAX: Final = 16
-"""Most registrations of one image whose evidence is fetched and verified, starting with the oldest."""
+"""Maximum number of registrations of one image whose evidence is fetched and verified, oldest first."""
 
 TIP_TRIES: Final = 3
-"""How often to fetch the evidence again if the node's chain is reorganised during the audit."""
+"""Limit on the attempts to fetch an image's evidence while the node's chain is being reorganised."""
 
 
 class Unproven(CheckFailedError):
@@ -67,7 +67,10 @@ class ReadyJudge:
     def judge(
         self, digest: bytes, subject: Subject | None, evidence: tuple[bytes, ...]
     ) -> JudgedClaims | None:
-        """Verify the evidence. Return None if that needs further requests or an update of the trust store."""
+        """Verify the prefetched proof files for the hash `digest`.
+
+        Return None if the result would need further requests to the node or an update of the trust store.
+        """
         from ....consensus.audit.evidence import Evidence
         from ....consensus.audit.judgement import Result, judge
         from ....consensus.base.errors import DecodeError
@@ -186,7 +189,7 @@ async def _fetch(
 
 
 def _kept(claims: Claims, keeper: Keeper | None) -> Own | None:
-    """Load the trust anchors from the trust store. Return None if the evidence is from another network."""
+    """Load the trust store's anchors. Return None if there is no trust store, or `claims` are from another network."""
     genesis = _genesis_for(keeper, claims)
     return None if keeper is None or genesis is None else keeper.own(genesis)
 
@@ -218,7 +221,7 @@ def genesis_of(evidence: Evidence) -> Genesis | None:
 
 
 def _covers(own: Own, claims: Claims) -> bool:
-    """Return whether the stored headers include the anchor block of all the evidence, so that no more are needed."""
+    """Return whether the auditor's stored headers include every block at which the evidence in `claims` is anchored."""
     headers = own.headers
     return headers is not None and all(_is_on(headers, item.anchor) for item in claims.values())
 

@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from .trust_store import Keeper
 
 GROUP_MAX: Final = 64
-"""Most images whose evidence is fetched in one request."""
+"""Maximum number of images whose evidence is fetched in one request."""
 
 GROUP_SECONDS: Final = 0.5
 """If reading a group of images takes longer than this, the next group is half as large."""
 
 GROUP_PIXELS_MAX: Final = 1 << 26
-"""A group of images is closed once it holds this many bytes of pixels and files."""
+"""A bulk audit stops adding images to a group once their pixels and files take this many bytes."""
 
 Item: TypeAlias = AuditedImage | bytes | ClientError
 """An input after reading: a decoded image, a hash, or the error from reading it."""
@@ -107,9 +107,10 @@ async def _audit_one(
 
 
 def _judge_some(group: Sequence[Given], trusted: bytes | None, keeper: Keeper | None) -> list[Given]:
-    """Verify a group's prefetched evidence, and stop after the first item that needs further requests.
+    """Verify the prefetched evidence of a group of images, and return the images that were handled.
 
-    The following items probably need the same responses, such as the headers of new blocks.
+    Stop after the first image that needs further requests, since the following ones probably need the same
+    data, such as the headers of new blocks.
     """
     judge = ReadyJudge(trusted, keeper)
     judged: list[Given] = []

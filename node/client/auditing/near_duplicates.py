@@ -45,14 +45,17 @@ async def search_near_duplicates(client: NodeApi, image: AuditedImage) -> Visual
 
 
 async def find_likeness(client: NodeApi, image: AuditedImage) -> Candidate | None:
-    """Return only the best match of `search_near_duplicates`, without the flag for a complete search."""
+    """Return the registered image that best matches `image` visually, or None if there is no match."""
     return (await search_near_duplicates(client, image)).best
 
 
 async def compare_registered(
     client: NodeApi, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare an image with a registered one; None when the node does not send the file with these hashes."""
+    """Download the registered image with these hashes, and compare `pixels` with it.
+
+    Return None if the node does not send a file that has these hashes.
+    """
     data = await client.image_object(file_hash)
     return await in_thread(compare_file, pixels, data, file_hash=file_hash, pixel_hash=pixel_hash)
 
@@ -60,7 +63,11 @@ async def compare_registered(
 def _examine(
     image: AuditedImage, reading: Reading, match: PerceptualMatch, data: bytes | None
 ) -> Candidate | None:
-    """Compare the image with a candidate's file. Return None if the file or the distance is not what the node claimed."""
+    """Compare `image` with the registered image `match` that a node suggested, whose file is `data` if available.
+
+    Return None if that file does not have the registered hashes, or if the perceptual hashes are too far
+    apart.
+    """
     from ....media.pixels.perceptual import hamming, perceptual_hash
 
     distance, reference = match.distance, None

@@ -37,7 +37,10 @@ class RemoteRegistry:
     """The verified proof files, keyed by the candidate's pixel hash, or by None for the image itself."""
 
     async def judge_exact(self) -> Judgement:
-        """Audit the registrations of the pixel hash. For a lossy format, fall back to those of the file hash."""
+        """Audit the registrations of the image's pixel hash.
+
+        If there are none and the image is in a lossy format, audit those of its file hash instead.
+        """
         image = self.image
         found = await self._judge(image.digest, image.subject, self.ready)
         search = found.judgement.search

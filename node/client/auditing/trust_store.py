@@ -28,7 +28,7 @@ HEADERS_KEPT: Final = 1_000
 """How many of the latest headers are stored. They take 160 kB, and ten milliseconds to read."""
 
 HEADERS_FOLLOWED_MAX: Final = 50_000
-"""Most headers that one audit fetches and validates: about 20 MB and ten seconds of work."""
+"""Maximum number of headers that one audit fetches and validates: about 20 MB and ten seconds of work."""
 
 
 class Keeper:
@@ -152,7 +152,11 @@ def trust_store(network_id: bytes | None, data_dir: DataDir) -> Keeper | None:
 async def _start_at_link(
     node: NodeApi, digest: bytes, genesis: Genesis, seen: SeenLink | None
 ) -> tuple[LightClient | None, SeenLink | None]:
-    """Return a light client that starts at the newest checkpoint, and that checkpoint; or (None, `seen`) on failure."""
+    """Return a light client that starts at the node's newest checkpoint, and that checkpoint.
+
+    The checkpoint chain comes from the evidence for the registered hash `digest`. If it is missing or
+    invalid, return None and `seen`, the checkpoint that was known before.
+    """
     from ....consensus.audit.checkpoint_chain import SeenLink, check_links
     from ....consensus.audit.evidence import Evidence
     from ....consensus.audit.light import LightClient

@@ -173,7 +173,7 @@ class NodeApi(Connection):
             ) from error
 
     async def batches_by_root(self, author: bytes, root: bytes) -> tuple[bytes, ...]:
-        """Return the ids of an author's batches that have this records root, on the chain or in the mempool."""
+        """Return the ids of an author's batches whose records have this Merkle root, on the chain or in the mempool."""
         answer = await self.get(f"/v1/batches/by-root/{author.hex()}/{root.hex()}")
         return Fields.of("batches", answer).hashes("ids")
 
@@ -284,14 +284,14 @@ class NodeApi(Connection):
         return await self.alike([(look, max_distance)], limit=limit)
 
     async def alike(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> tuple[PerceptualMatch, ...]:
-        """Return only the matches of `search_looks`, without the flag that says whether the search was complete."""
+        """Return the registered images near any of the (perceptual hash, maximum distance in bits) pairs in `asked`."""
         return (await self.search_looks(asked, limit=limit)).matches
 
     async def search_looks(self, asked: Sequence[tuple[bytes, int]], *, limit: int) -> PerceptualSearch:
-        """Search for registered images near any of the (perceptual hash, maximum distance) pairs in `asked`.
+        """Search for registered images near any of the (perceptual hash, maximum distance in bits) pairs in `asked`.
 
-        The second pair's distance is used for all later pairs. A node of release 7d22a30 takes one request
-        for each hash.
+        A request carries only two distances, so the second pair's also applies to all later pairs. A node of
+        release 7d22a30 is sent one request for each hash.
         """
         (first, distance), *others = asked
         query = {"max_distance": str(distance), "limit": str(limit)}

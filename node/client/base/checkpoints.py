@@ -112,7 +112,10 @@ class Checkpoints:
         )
 
     def next_due(self, *, every: int, depth: int) -> tuple[int, int]:
-        """Return the next height to vote for, and the tip height at which that block is `depth` blocks deep."""
+        """Return the next checkpoint height, a multiple of `every`, and the tip height at which to vote for it.
+
+        A vote is due once the block is `depth` blocks below the tip.
+        """
         height = max(self.height - depth, 0) // every * every + every
         return height, height + depth
 
@@ -134,10 +137,10 @@ class Checkpoints:
         return None
 
     def _cannot_reach_quorum(self, vote: _VotedBlock) -> bool:
-        """Return whether a vote for a block of another branch can never be part of a quorum.
+        """Return whether `vote` is for a block of another branch that can never reach a quorum.
 
-        Each administrator votes once for each height. This is the case if so many voted for this chain's
-        block that the rest are fewer than a quorum.
+        Each administrator votes only once for each height. So no quorum is possible once too many of them
+        have voted for this chain's block at that height.
         """
         is_off = self.chain.get(vote.height, vote.hash) != vote.hash
         return is_off and len(self.approvals(vote.height)) > len(self.administrators) - self.quorum

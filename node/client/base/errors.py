@@ -6,7 +6,7 @@ from ....consensus.base.exit_codes import ExitCode as ExitCode  # noqa: PLC0414 
 from ....consensus.base.exit_codes import ReportedError, format_error, truncate
 
 GOT_CHARACTERS_MAX: Final = 1_000
-"""An error's `got` text is cut to this length, because it may be the content of an arbitrary file."""
+"""Maximum length of the offending value (`got`) quoted in an error, which may come from an arbitrary file."""
 _REASON_CHARACTERS_MAX: Final = 300
 
 
@@ -19,7 +19,7 @@ class ClientError(ReportedError):
     def __init__(
         self, message: str, *, expected: object = None, got: object = None, advice: str | None = None
     ) -> None:
-        """Store the parts of the message. Those that are None are omitted from it."""
+        """Store the error's message and its optional details. Details that are None are not printed."""
         super().__init__(message)
         self.message = message
         self.expected = expected
@@ -27,7 +27,10 @@ class ClientError(ReportedError):
         self.advice = advice
 
     def because(self, cause: Any) -> Self:
-        """Append the message of a rejected image or archive. Its `expected` and `got` are kept, but not printed."""
+        """Append the message of `cause`, the error for a rejected image or archive, to this error and return self.
+
+        The attributes `expected` and `got` are copied from `cause`, but not printed.
+        """
         self.message += f": {truncate(cause.message, _REASON_CHARACTERS_MAX)}"
         self.expected, self.got = cause.expected, truncate(cause.got, _REASON_CHARACTERS_MAX)
         self._is_sentence = True

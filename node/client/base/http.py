@@ -32,7 +32,7 @@ EVENT_SECONDS: Final = 45.0
 RETRY_SECONDS_MIN: Final = 0.5
 """Shortest delay before a retry, even if `Retry-After` asks for less."""
 COMMAND_PATIENCE_SECONDS: Final = 10.0
-"""How long a command repeats a request that a reverse proxy answered with `Retry-After`."""
+"""How long a command keeps retrying a request that a reverse proxy answered with `Retry-After`."""
 MAX_ANSWER_BYTES: Final = 64 * 2**20
 MAX_LINE_BYTES: Final = 2**16
 """Longest line accepted in a streaming response."""
@@ -173,7 +173,7 @@ class Connection:
         content_type: str | None = None,
         octets: bool = False,
     ) -> Any:
-        """Send a request, retrying after `Retry-After`. Return the parsed JSON, or the raw body with `octets`."""
+        """Send a request, retrying after `Retry-After`. Return the parsed JSON, or the raw body if `octets` is true."""
         media, request = OCTETS if octets else "application/json", f"{method} {self.api}{path}"
         clock = asyncio.get_running_loop().time
         started = clock()
@@ -341,7 +341,7 @@ def _retry_after(status: int, headers: Mapping[str, str]) -> float | None:
 
 
 def _proxy_note() -> str:
-    """Return a note that the proxy variables which are set have no effect. Their values may be secret and are omitted."""
+    """Return a note that HTTP proxy environment variables are ignored, if any is set. It omits their values."""
     names = sorted(name for name, value in os.environ.items() if value and name.lower() in _PROXY_VARIABLES)
     return f"; proxy variables are not supported, so {', '.join(names)} had no effect" if names else ""
 

@@ -38,7 +38,7 @@ class PerceptualSearch:
     """The result of a perceptual hash search, from `GET /v1/looks/{look}`."""
 
     matches: tuple[PerceptualMatch, ...]
-    """The matches, nearest first. Images of pruned batches are omitted, because the node cannot prove them."""
+    """The matches, by ascending Hamming distance. Images of batches that the node has pruned are omitted."""
     scanned: int
     is_complete: bool
     """Whether all registered images were searched. Older nodes search only the first 2 million."""
@@ -75,10 +75,10 @@ class Registration:
     block_hash: bytes
     confirmations: int
     from_ms: int
-    """The registration's block was mined after this time and before `until_ms`, in Unix milliseconds."""
+    """The earliest time at which the registration's block can have been mined, in Unix milliseconds."""
     until_ms: int
     author: bytes | None
-    """The key that registered the image. If the node has pruned the batch, this and the next four fields are None."""
+    """The key that registered the image; None if the node has pruned the batch."""
     batch: bytes | None
     record: int | None
     """Number of the image in the batch, from 0."""
@@ -92,7 +92,7 @@ class Registration:
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Parse one entry of the response's `claims`."""
+        """Parse one registration from the `claims` list of `GET /v1/images/{hash}`."""
         time = Fields.of("claim: time", fields.content.get("time"))
         pruned = fields.flag("pruned")
         return cls(

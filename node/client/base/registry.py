@@ -14,18 +14,18 @@ _FILE_STATES: Final = {state.value: state for state in FileState}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredStep:
-    """A batch, a model or another stage on the chain."""
+    """A batch of images or a provenance stage (such as a model's training), as a node lists it."""
 
     id: bytes
     step: str
-    """The type of the entry, such as `image-batch`, `training` or `dataset`."""
+    """The type of this batch or provenance stage, such as `image-batch`, `training` or `dataset`."""
     author: bytes
     height: int
     time_ms: int
     result: str
-    """The node's own audit result for the entry, such as `verified` or `withdrawn`."""
+    """The node's own audit result for this batch or provenance stage, such as `verified` or `withdrawn`."""
     content: Mapping[str, Any]
-    """The entry's complete JSON object, with the details under `batch` or `stage`."""
+    """The node's complete JSON object for this item, with the details under `batch` or `stage`."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
@@ -75,13 +75,16 @@ class ImageStatus:
     headline: str
     claims: int
     file_state: FileState | None = None
-    """The state of the oldest registration's file. None if there is none, or the node is of release a9bab1c."""
+    """The state (such as published) of the file of the hash's oldest registration.
+
+    None if the hash is not registered, or if the node is of release a9bab1c, which does not report it.
+    """
     file_author: bytes | None = None
     """The key that first registered the image's file."""
 
     @classmethod
     def of(cls, fields: Fields) -> Self:
-        """Parse one entry of the response's `images`."""
+        """Parse one item of the `images` list in a response to `POST /v1/look-ups`."""
         file = None if fields.content.get("file") is None else Fields.of("file", fields.content["file"])
         return cls(
             hash=fields.hash("hash"),

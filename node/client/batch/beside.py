@@ -55,7 +55,10 @@ class ProcessBeside:
         return self.process.poll() is None
 
     def examine(self, source: Source, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-        """Examine image files in the worker, and return their facts in order. Failures are retried in this process."""
+        """Decode and hash image files in the worker process, and return the hashes or the error of each, in order.
+
+        A file on which the worker fails is examined again in this process.
+        """
         answer = self._ask(b"\0".join(os.fsencode(source.describe(name)) for name in names))
         if len(answer) != FACTS.size * len(names):
             return examine_names(source, names)

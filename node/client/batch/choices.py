@@ -20,10 +20,10 @@ DISCLOSED: Final = (
 
 
 def choose(folder: BatchFolder, *, private: bool, unpublished: bool, upload: bool) -> BatchFolder:
-    """Prepare a batch for the chosen kind of publication.
+    """Prepare a batch to be submitted as published, unpublished or private.
 
-    A published batch gets warnings about private data in its files. Any other batch loses the indices that
-    were derived from its file names.
+    If its files will be published and uploaded, add warnings about private data in them. In an unpublished or
+    private batch, record indices that came from file names are replaced by 0, 1, 2, ...
 
     Raises:
         BatchRejected: the batch is to be unpublished, but its seed lets anyone generate the images again.

@@ -59,7 +59,7 @@ class _File:
 
 
 def examine_names(source: Source, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-    """Read and hash the named images, and return for each, in order, its facts or its error."""
+    """Read and hash the named images. Return, in order, each one's `ImageFacts` or the error that rejects it."""
     found: list[ImageFacts | BatchRejected] = []
     files: list[_File] = []
     size = 0
@@ -92,7 +92,7 @@ def _examine_group(files: Sequence[_File]) -> list[ImageFacts | BatchRejected]:
 
 
 def _examine(file: _File) -> ImageFacts | BatchRejected:
-    """Decode and hash one image file, and return its facts or its error."""
+    """Decode and hash one image file. Return its `ImageFacts`, or the error that rejects it."""
     if file.refusal is not None:
         return file.refusal
     try:

@@ -56,11 +56,11 @@ _NUMBERED: Final = re.compile(r"(?:.*/)?([0-9]{8,10})\.png")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BatchFolder:
-    """A batch read from disk and checked, with the records, hashes and stages needed to submit it."""
+    """A batch read from disk and checked, with the image records and provenance stages needed to submit it."""
 
     path: Path
     names: tuple[str, ...]
-    """File of each record, in record order."""
+    """The file name of each image, in the order of the batch's records."""
     width: int
     height: int
     records: Records
@@ -70,14 +70,14 @@ class BatchFolder:
     """False when the producer marked the batch as private."""
     seed: bytes | None
     seed_commitment: bytes | None
-    """For a private batch, the seed commitment that its generation stage states."""
+    """For a private batch, the hash that commits to its secret seed, taken from the generation's provenance record."""
     micro_batch: int
     manifest_hash: bytes
     stages: tuple[StageDraft, ...]
     model: str | None
     clustering: str | None
     filter: str | None
-    """The filter stage. Like `model` and `clustering`, it is a stage's label or a statement id in hex."""
+    """The provenance stage that filtered the images, as its label in this folder or its statement id in hex."""
     sizes: tuple[Sizes, ...] = ()
     """The runs of consecutive images of equal size; empty if all images have the same size."""
     left_out: tuple[str, ...] = ()
@@ -87,13 +87,13 @@ class BatchFolder:
     litter: tuple[str, ...] = ()
     """Hidden and system files and folders in a plain folder."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """(count, seed) for each run of images with the same watermark seed; empty if they all have `seed`."""
+    """(image count, seed) for each sequence of images that share a watermark seed; empty if all use `seed`."""
     warnings: tuple[str, ...] = ()
     """Warnings for the user, such as about watermarks that will not lead to this batch."""
     source: Source | None = None
     """The source of the images, if they were given as a list and so cannot be opened through `path`."""
     marked_model: Model | None = None
-    """The model that the manifests of all images name, if the batch's model is taken from them."""
+    """The generator model that all images' C2PA manifests name, if the batch takes its model from them."""
     disclosures: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """Each kind of private data found in the images' metadata, with the files that contain it."""
     has_indices_from_names: bool = False
@@ -158,7 +158,10 @@ def read_objects(
 
 
 def _batch_root(source: Source) -> Source:
-    """Return the folder that holds batch.json: the root, or the one folder at the root of an archive."""
+    """Return the part of `source` in which to look for batch.json.
+
+    That is its single top-level folder if batch.json is there, and `source` itself in all other cases.
+    """
     top = _top_folder(source)
     return SubSource(source, top) if top and top + BATCH_FILE in source.names else source
 
@@ -229,7 +232,7 @@ def _disclosures(source: Source, images: Sequence[ImageFacts]) -> tuple[tuple[st
 
 
 def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchFolder:
-    """Add a model stage if all images' manifests name the same model, and the folder has no stages of its own."""
+    """Add a provenance stage for the model that all images' C2PA manifests name, if the batch has no stages yet."""
     model = next(filter(None, models), None)
     if folder.stages or model is None:
         return folder
@@ -242,7 +245,7 @@ def _with_marked_model(folder: BatchFolder, models: set[Model | None]) -> BatchF
 
 
 def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequence[ImageFacts]:
-    """Within each run of equal size, group the images by watermark seed, those without a seed last."""
+    """Sort each sequence of equally sized images by watermark seed. Images without a seed come last."""
     if not seeds:
         return images
     ordered: list[ImageFacts] = []
@@ -252,7 +255,10 @@ def _by_seed(images: Sequence[ImageFacts], seeds: Mapping[str, bytes]) -> Sequen
 
 
 def _check_none_produced(source: Source) -> None:
-    """Refuse a produced batch among other files: as plain images it would be public, and without its stages."""
+    """Raise BatchRejected if a subfolder is a batch from `facechain produce`.
+
+    Read as ordinary images, that batch would become public and lose its provenance records.
+    """
     for name in source.names:
         if name.endswith(f"/{BATCH_FILE}") and name.removesuffix(BATCH_FILE) + RECORDS_FILE in source.names:
             raise BatchRejected(
@@ -283,7 +289,10 @@ def _last(stages: Sequence[StageDraft], stage_type: str) -> str | None:
 
 
 def _indices(names: Sequence[str]) -> list[int]:
-    """Return the numbers in the file names as generator indices if all are valid and distinct, else 0, 1, 2, ..."""
+    """Return a generator index for each file: the number in its name.
+
+    If any number is missing, too large or repeated, number all files 0, 1, 2, ... instead.
+    """
     found = [_NUMBERED.fullmatch(name) for name in names]
     numbers = [int(match[1]) for match in found if match is not None]
     if len(numbers) == len(names) == len(set(numbers)) and max(numbers) <= MAX_INDEX:
@@ -386,7 +395,7 @@ def _check_perceptual_hashes(source: Source, looks: bytes, *, public: bool) -> N
 
 
 def _commitment(stages: Sequence[StageDraft]) -> bytes | None:
-    """Return the seed commitment that the generation record states, None without one."""
+    """Return the seed's commitment hash from the provenance stage that generated the images; None if there is none."""
     for stage in reversed(stages):
         text = dict(stage.details).get("seed_commitment", "")
         if re.fullmatch(r"[0-9a-f]{64}", text):

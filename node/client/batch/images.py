@@ -29,10 +29,10 @@ DECODERS: Final = min(8, (os.cpu_count() or 1) + 1)
 
 GROUP_IMAGES: Final = 256
 SMALL_BYTES: Final = 2**14
-"""Images whose files average less than this are treated as small, and decoded in bulk."""
+"""Images whose files average fewer bytes than this are treated as small, and decoded in bulk."""
 
 GROUPS_EACH: Final = 4
-"""Least number of groups for each thread, so that a small folder is still spread evenly."""
+"""Minimum number of groups of images for each decoding thread, so that a small folder is spread evenly."""
 
 DECODE_AHEAD: Final = 2 * DECODERS
 SMALL_AHEAD: Final = 16
@@ -40,7 +40,7 @@ SMALL_AHEAD: Final = 16
 
 PROCESSES: Final = min(7, (os.cpu_count() or 1) - 1)
 PROCESSES_FROM: Final = 4_096
-"""Least number of small images for which worker processes are worth starting."""
+"""Minimum number of small images for which worker processes are worth starting."""
 
 Progress = Callable[[int, int], None]
 """A progress callback, called with the number of images done and the total."""
@@ -111,7 +111,7 @@ def examine_each(
 
 
 class _SmallImages:
-    """Hands each group of small images to a free slot: this process has one, and so has each worker process."""
+    """Distributes groups of small images between this process and worker processes, one group to each at a time."""
 
     def __init__(self, source: Source) -> None:
         self._source = source
@@ -121,7 +121,7 @@ class _SmallImages:
 
     @property
     def ahead(self) -> int:
-        """How many groups to keep in progress; more with workers, so that their start-up does not stall the rest."""
+        """The number of image groups to keep in progress. It is higher with worker processes, which are slow to start."""
         return SMALL_AHEAD if self._processes else 1
 
     def expect(self, images: int) -> None:
@@ -137,7 +137,7 @@ class _SmallImages:
                 self._free_slots.put(self._processes[-1])
 
     def examine(self, names: Sequence[str]) -> list[ImageFacts | BatchRejected]:
-        """Examine a group of images in the next free slot, and return their facts or errors in order."""
+        """Hash a group of images in the next free process. Return each one's `ImageFacts` or error, in order."""
         place = self._free_slots.get()
         try:
             return examine_names(self._source, names) if place is None else place.examine(self._source, names)

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
 
 
 def with_model(folder: BatchFolder, model: Model | None) -> BatchFolder:
-    """Return the batch with a stage for `model`. The images' manifests may supply its version or weights hash.
+    """Return the batch with a provenance stage that names `model` as its generator.
+
+    The images' C2PA manifests may supply the model's version or weights hash.
 
     Raises:
         BatchRejected: the manifests name another model, or the batch has stage records of its own.

@@ -55,7 +55,7 @@ class Numbers:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _SidecarEntry:
-    """The nearest watermark sidecar file of an image, and the image's path relative to it."""
+    """The watermark list (sidecar file) in the folder closest above an image, and the image's path relative to it."""
 
     numbering: Numbering
     name: str
@@ -97,7 +97,10 @@ def find_numbers(path: Path, source: Source, images: Sequence[ImageFacts]) -> Nu
 
 
 def indices_of(names: Sequence[str], numbers: Mapping[str, int]) -> list[int]:
-    """Return each image's generator index: its watermark number, or else the next number after the highest."""
+    """Return each named image's index in its batch, which is its watermark number in `numbers`.
+
+    Images without a watermark number are numbered consecutively after the highest one.
+    """
     following = count(max(numbers.values()) + 1)
     return [numbers[name] if name in numbers else next(following) % len(NUMBERS) for name in names]
 
@@ -125,7 +128,7 @@ def _code_prefix(seed: bytes) -> bytes:
 def _code_of(
     source: Source, image: ImageFacts, entry: _SidecarEntry | None
 ) -> tuple[bytes | None, str | None]:
-    """Return an image's watermark code, and the template of a warning for the user. Either may be None."""
+    """Return an image's watermark code (None if unknown), and a warning template (None if nothing is wrong)."""
     if (found := image.watermark) is not None:
         return found.code, NOT_CONFIRMED if found.code is None else None if found.fits_manifest else CHANGED
     # The file is in a folder of marked images, and another program may have removed its manifest.
@@ -145,7 +148,7 @@ def _code_of(
 def _sidecars(
     path: Path, source: Source, names: Sequence[str]
 ) -> tuple[list[Numbering], dict[str, _SidecarEntry]]:
-    """Load the batch's watermark sidecar files, and map each image that one of them covers to its nearest one."""
+    """Load the watermark lists (sidecar files) of a batch, and map each image to the closest list that covers it."""
     inside = {
         name.removesuffix(NUMBERING_FILE): _decode(
             source.read(name, max_bytes=NUMBERING_BYTES_MAX), source.describe(name)
@@ -164,7 +167,10 @@ def _sidecars(
 
 
 def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _SidecarEntry]:
-    """Map images to a sidecar if it lists files of their folder. `below` gives their paths relative to the sidecar."""
+    """Return an entry for each image in a folder that the watermark sidecar file `numbering` covers.
+
+    `below` maps image names to their paths relative to that file.
+    """
     folders = {name.rpartition("/")[0] for name in numbering.numbers}
     return {
         name: _SidecarEntry(numbering=numbering, name=own)
@@ -174,7 +180,10 @@ def _entries(numbering: Numbering, below: Mapping[str, str]) -> dict[str, _Sidec
 
 
 def _sidecars_above(path: Path, source: Source, names: Sequence[str]) -> dict[Path, dict[str, str]]:
-    """Find sidecar files in the parent folders of a batch. Map each to its images' names and relative paths."""
+    """Find watermark sidecar files in the parent folders of a batch.
+
+    Return a mapping from each file to {image name: the image's path relative to that file}.
+    """
     if not isinstance(source, ListedImages):
         file = _numbering_above(path.absolute()) if path.is_dir() else None
         if file is None:

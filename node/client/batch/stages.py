@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 MODEL_LABEL: Final = "model"
 """The label of the stage record that `model_stage` creates."""
 STAGES_MAX: Final = 64
-"""Most stage records in one batch."""
+"""Maximum number of provenance stages (such as training or filtering) in one batch."""
 
 UNNAMED_MODEL: Final = "unnamed"
 
@@ -32,7 +32,10 @@ _ID: Final = re.compile(r"[0-9a-f]{64}")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StageDraft:
-    """A stage that is not yet signed. `inputs` are labels of earlier stages, or statement ids in hex."""
+    """A provenance stage (such as training) that is not yet signed.
+
+    `inputs` names the stages that it builds on, by their labels or by their statement ids in hex.
+    """
 
     label: str
     stage_type: StageType
@@ -42,7 +45,10 @@ class StageDraft:
     details: tuple[tuple[str, str], ...]
 
     def payload(self, ids: Mapping[str, bytes]) -> Stage:
-        """Return the payload with labels replaced by `ids`; KeyError when one is missing."""
+        """Return this provenance stage as a statement payload.
+
+        `ids` maps the labels of its input stages to their statement ids. A missing label raises KeyError.
+        """
         return Stage(
             stage_type=self.stage_type,
             artifact=self.artifact,
@@ -53,7 +59,7 @@ class StageDraft:
 
 
 def model_stage(model: Model) -> StageDraft:
-    """Return the stage record of a named model; a batch refers to it by `MODEL_LABEL`."""
+    """Return the provenance stage that names a batch's generator model. Its label is `MODEL_LABEL`."""
     stage = model.stage()
     return StageDraft(
         label=MODEL_LABEL,
@@ -71,12 +77,14 @@ def is_statement_id(reference: str) -> bool:
 
 
 def resolve(reference: str, ids: Mapping[str, bytes]) -> bytes:
-    """Return the statement id that a reference means; KeyError for an unknown label."""
+    """Return the statement id for a provenance stage's label or hex id. Raise KeyError if `ids` lacks the label."""
     return bytes.fromhex(reference) if is_statement_id(reference) else ids[reference]
 
 
 def mark_unpublished(stages: tuple[StageDraft, ...], model: str | None) -> tuple[tuple[StageDraft, ...], str]:
-    """Add the "unpublished" flag to the model's stage, creating one if needed. Return the stages and its label.
+    """Flag a batch's files as unpublished, in the provenance stage of its model.
+
+    `model` is that stage's label; if it is None, a stage is created. Return all stages and the label.
 
     Raises:
         BatchRejected: the model's stage is already on the chain, or has no space for another detail.

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ....media.marks.model import Model
 
 SMALLEST_SIDE: Final = 96
-"""Smallest side, in pixels, of an image that can carry a watermark. Smaller images are not searched for one."""
+"""Minimum side length, in pixels, of an image that can carry a watermark. Smaller images are not searched."""
 SEED_BYTES: Final = 32
 
 
@@ -34,7 +34,7 @@ class WatermarkFacts:
     seeds: tuple[bytes, ...]
     """The seeds stated in the file's manifests, not yet checked against the code."""
     fits_manifest: bool
-    """Whether the manifest names these pixels and this code."""
+    """Whether the file's C2PA manifest matches the image's actual pixels and watermark code."""
 
 
 def examine_watermark(data: bytes, pixels: Pixels, pixel_hash: bytes) -> WatermarkFacts | None:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from ..base.api import NodeApi
 
 COPY_QUALITY: Final = 75
-"""The JPEG quality of the stripped copy with which the robustness of the marks is tested."""
+"""The JPEG quality at which an image is re-encoded without metadata, to test whether its marks survive."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,8 +73,9 @@ async def look_at_images(
 ) -> AsyncIterator[LookedAt]:
     """Yield the marks found in each record's image, skipping images that are not available.
 
-    `roots` are trusted in addition to `trust`. `originals` has the files from before marking, named as in
-    `folder`. With a `tracer`, a stripped copy must lead to the registration instead of the manifest.
+    `roots` are PEM certificates to trust in addition to `trust`. `originals` has the files from before
+    marking, named as in `folder`. Each image is also tested as a copy without metadata, which must lead back
+    to its C2PA manifest, or to its registration if a `tracer` is given.
     """
     from ....consensus.base.hashing import sha256
 
@@ -103,7 +104,7 @@ async def look_at_images(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CopyTracer:
-    """Looks a copy up as `facechain detect` does, and checks that the evidence proves the batch's registration."""
+    """Checks that an edited copy of an image still leads to its registration in a batch, as in `facechain detect`."""
 
     client: NodeApi
     batch: bytes
@@ -139,7 +140,10 @@ class _WatermarkRegistry(RemoteRegistry):
 def _read_manifests(
     data: bytes, trust: TrustLists, expected: Collection[str] | None
 ) -> tuple[LookedAt, Collection[str]]:
-    """Check a file's manifests, and return the findings and their labels. `expected` are the labels in its original."""
+    """Check a file's C2PA manifests, and return the findings and the manifests' labels.
+
+    `expected` holds the manifest labels that the file had before it was marked, or None if they are unknown.
+    """
     from ....media.errors import MarkError
     from ....media.marks.facts.unchecked import read_signer_chain
     from ....media.marks.reading import read_marks

@@ -74,7 +74,10 @@ def judge_measures(batch: Batch) -> Iterator[Measure]:
 
 
 def _share(number: int, batch: Batch, what: str) -> tuple[State, str]:
-    """Return the state of a measure that `number` of the examined images meet, and a sentence about them."""
+    """Rate a compliance measure that `number` of the examined images meet. Return its state and an explanation.
+
+    `what` completes the sentence "N of M images examined ...".
+    """
     total = len(batch.images)
     if not total:
         return State.UNKNOWN, "The node does not serve these images. Name their folder with --images."

@@ -364,7 +364,10 @@ class AsyncMarkingClient:
     async def _poll(
         self, ask: Callable[[], Awaitable[_Found | None]], failure: str, seconds: float
     ) -> _Found:
-        """Poll `ask` until it returns a value, ignoring connection errors. Raise CheckFailedError after `seconds`."""
+        """Call `ask` repeatedly until it returns something other than None, ignoring connection errors.
+
+        After `seconds`, raise CheckFailedError with the message `failure`.
+        """
         problem = None
         try:
             async with asyncio.timeout(seconds):

@@ -36,7 +36,7 @@ FIRST_RETRY_SECONDS: Final = 5.0
 REPORT_SECONDS: Final = 600.0
 """The interval at which a persistent delivery failure is logged."""
 REFERENCES_BYTES: Final = 4 * 2**20
-"""Total size of the thumbnails sent in one request. Published files go one by one, so a refusal affects no other."""
+"""Bytes of thumbnails that are uploaded in one request. Published files get one request each instead."""
 
 _log: Final = logging.getLogger("facechain.marking")
 
@@ -176,7 +176,7 @@ class Courier:
             raise busy
 
     async def _confirmations_of(self, batch: Batch) -> int | None:
-        """Return the fewest confirmations of a batch's parts; None unless the node has them all."""
+        """Return the lowest confirmation count among a batch's statements; None if the node lacks any of them."""
         try:
             found = [await self._api.statement(statement) for statement in batch.statements]
         except NotFoundError:
@@ -186,7 +186,7 @@ class Courier:
         return min((status.confirmations for status in found), default=None)
 
     def _keep(self, batch: Batch) -> Group:
-        """Return the outbox group for a queued batch, writing it if it does not exist yet."""
+        """Return the outbox entry for a queued batch, writing it if it does not exist yet."""
         from ....consensus.records import Records
         from ....consensus.statement import seed_commitment
 
@@ -223,7 +223,10 @@ class Courier:
         self._queue.remove(batch)
 
     async def _upload(self, batch: Batch) -> ClientError | None:
-        """Upload a batch's published files or thumbnails. Return a refusal, so that it blocks no registration."""
+        """Upload a batch's published files or thumbnails.
+
+        If the node refuses one, return that error instead of raising it, so that registrations continue.
+        """
         refusal, after = None, 0
         is_published = batch.kind.publication is Publication.PUBLISHED
         size_bytes = 1 if is_published else REFERENCES_BYTES

@@ -113,7 +113,7 @@ class Batch:
     seed: bytes
     size: tuple[int, int]
     statements: tuple[bytes, ...]
-    """The statement ids of the batch's parts; empty until a node has acknowledged them all."""
+    """The ids of the statements that register this batch; empty until a node has acknowledged them all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -260,7 +260,7 @@ class ImageQueue:
         )
 
     def oldest_ungathered(self) -> tuple[int, int] | None:
-        """Return the id and time of the oldest image that is not in a batch yet; None if there is none."""
+        """Return the id and queueing time (Unix ms) of the oldest image that is in no batch yet, or None."""
         with self._transaction(writes=False) as db:
             row: tuple[int, int] | None = db.execute(
                 "SELECT id, time_ms FROM images WHERE batch IS NULL ORDER BY id LIMIT 1"
@@ -293,7 +293,10 @@ class ImageQueue:
             )
 
     def find(self, file_hash: bytes) -> tuple[bytes | None, int | None] | None:
-        """Return a queued image's statement id and record number, both None until delivered; None if it is not queued."""
+        """Return the statement id and record number under which a queued image was registered.
+
+        Return (None, None) if it has not been delivered yet, and None if it is not in the queue.
+        """
         with self._transaction(writes=False) as db:
             row: tuple[bytes | None, int | None] | None = db.execute(
                 "SELECT statement, record FROM images WHERE file_hash = ? ORDER BY id LIMIT 1", (file_hash,)
@@ -301,7 +304,10 @@ class ImageQueue:
         return row
 
     def files_of(self, batch: Batch, *, after: int, size_bytes: int) -> list[tuple[int, bytes, bytes]]:
-        """Return about `size_bytes` of a batch's pending uploads after id `after`, as (id, file hash, content)."""
+        """Return a batch's next files to upload, about `size_bytes` in total, as (image id, file hash, content).
+
+        Only images with an id above `after` are included.
+        """
         found = []
         with self._transaction(writes=False) as db:
             query = (

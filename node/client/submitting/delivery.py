@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 POLL_SECONDS: Final = 0.25
 SIGNINGS_MAX: Final = 8
-"""Most attempts to sign one statement when its sequence number keeps being taken."""
+"""Maximum number of attempts to sign one statement when its sequence number keeps being taken."""
 
 TAKEN: Final = frozenset({"bad-sequence", "sequence-taken", "sequence-gap"})
 """The refusal codes after which signing again with a new sequence number helps."""
@@ -108,7 +108,7 @@ class Delivery:
         return self._update_receipt()
 
     def _prepare(self, genesis: Genesis) -> None:
-        """Load the batch from the outbox, and split it into parts within the network's limits."""
+        """Load the batch from the outbox, and split it into parts that each fit into one statement."""
         self.draft = self._bind_to_network(genesis)
         self.genesis = genesis
         before = self._group.receipt()
@@ -132,7 +132,10 @@ class Delivery:
         self._update_receipt()
 
     def _bind_to_network(self, genesis: Genesis) -> Draft:
-        """Bind the draft to the node's network and return it. Raise RefusedError if it is bound to another network."""
+        """Record the node's network in the unsigned batch (the draft), and return the draft.
+
+        Raise RefusedError if the batch already belongs to another network.
+        """
         draft = self._group.draft()
         if draft.network is None:
             self._group.set_network(genesis.network_id)
@@ -161,7 +164,7 @@ class Delivery:
         return self.receipt
 
     async def _submit_all(self) -> None:
-        """Send every stage and then every part, skipping those that the node already has."""
+        """Send the batch's provenance stages and then its image statements, skipping those that the node already has."""
         ids: dict[str, bytes] = {}
         steps = len(self._stage_items) + len(self._part_items)
         for number, (stage, item) in enumerate(zip(self.draft.stages, self._stage_items, strict=True)):
@@ -206,10 +209,10 @@ class Delivery:
         await self._ensure_submitted(item, part.payload, header, kept=kept, others=others)
 
     async def _can_reuse(self, statement_id: bytes, header: BatchHeader) -> bool:
-        """Return whether an earlier batch with the same records can stand in for this part.
+        """Return whether the earlier batch `statement_id` of the same images can replace a new one with `header`.
 
-        It must publish at least as much and have the same seed, without which the watermarks would not lead
-        to it.
+        The earlier batch must be at least as public. It must also have the same seed, or the images'
+        watermarks would not lead to it.
         """
         from ....consensus.statement import ABSENT
 
@@ -236,7 +239,11 @@ class Delivery:
         kept: Statement | None,
         others: Callable[[], Awaitable[Sequence[bytes]]],
     ) -> None:
-        """Ensure that the node has a statement for `item`: the stored `kept`, one of `others`, or a newly signed one."""
+        """Ensure that the node has a statement with `payload`, and record its status in `item`.
+
+        Prefer `kept`, the statement already signed in the outbox, or an equivalent one whose id `others`
+        returns. Sign a new statement only if neither can be used.
+        """
         if kept is not None and await self._is_held(item, kept.id):
             item.reused = self._was_complete
             return None

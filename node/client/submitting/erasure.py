@@ -81,7 +81,10 @@ async def erase(
 
 
 async def _plan_image(client: NodeApi, target: Target, claims: list[Claim], key: bytes | None) -> _Plan:
-    """Plan an erasure request for each file with these pixels that `key` registered first; None may erase any."""
+    """Plan the erasure of an image: one request for each of its registered files that `key` registered first.
+
+    If `key` is None, files are included regardless of who registered them.
+    """
     requests, warnings = [], []
     for file_hash, pixel_hash in {claim.file_hash: claim.pixel_hash for claim in claims}.items():
         oldest = await oldest_claim(client, file_hash)
@@ -136,7 +139,10 @@ async def _plan_batch(client: NodeApi, batch: bytes, key: bytes | None) -> _Plan
 
 
 async def _belongs_to_another(client: NodeApi, file: ImageStatus, author: bytes) -> bool:
-    """Return whether another key registered a file first. A bulk lookup alone may have matched a pixel hash instead."""
+    """Return whether a key other than `author` registered the file first.
+
+    The node is asked again, because the bulk lookup behind `file` may have matched a pixel hash instead.
+    """
     if file.file_author in {None, author}:
         return False
     found = await client.file_registrations(file.hash)

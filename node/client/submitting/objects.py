@@ -31,13 +31,13 @@ UPLOADS_AT_ONCE: Final = 8
 GROUPS_AT_ONCE: Final = 2
 GROUP_IMAGES: Final = 4_096
 GROUP_BYTES: Final = 8 * 2**20
-"""Most bytes of image files in one bulk upload request."""
+"""Maximum total size of the image files in one bulk upload request."""
 
 SMALLEST_LIMIT_BYTES: Final = 2**20
 """Every node accepts files up to this size, so its limit is requested only for larger ones."""
 
 REFUSED_NAMED_MAX: Final = 3
-"""Most refused files that the upload's result lists by name."""
+"""Maximum number of refused files that an upload's result lists by name."""
 
 WHOLE_UPLOAD_CODES: Final = frozenset(
     {"object-quota", "object-folder", "not-registered", "not-published", "request-timeout", "internal"}
@@ -99,7 +99,7 @@ async def send_objects(
 
 
 async def max_file_bytes(client: NodeApi) -> int:
-    """Return the size of the largest file that a node accepts. Nodes that do not state it have the wire's limit."""
+    """Return the largest file size in bytes that a node accepts, or `MAX_FILE_BYTES` if it states no limit."""
     uploads = (await client.status()).content.get("uploads")
     limit = uploads.get("max_file_bytes") if isinstance(uploads, dict) else None
     return limit if isinstance(limit, int) else MAX_FILE_BYTES

@@ -83,7 +83,7 @@ class Draft:
     sealed: bool = False
     """Whether the images are uploaded encrypted. The records then have the hashes of the encrypted files."""
     seeds: tuple[tuple[int, bytes | None], ...] = ()
-    """(count, seed) for each run of images with the same watermark seed; empty if they all have `seed`."""
+    """(image count, seed) for each sequence of images that share a watermark seed; empty if all use `seed`."""
 
     @property
     def publication(self) -> Publication:
@@ -136,7 +136,7 @@ def _hash(name: str, value: object) -> bytes:
 
 
 def _size_run(value: object) -> tuple[int, int, int]:
-    """Read count, width and height; ValueError otherwise."""
+    """Parse a JSON list [image count, width, height]. Raise ValueError if it is malformed."""
     match value:
         case [int(count), int(width), int(height)] if min(count, width, height) > 0:
             return count, width, height
@@ -144,7 +144,7 @@ def _size_run(value: object) -> tuple[int, int, int]:
 
 
 def _seed_run(value: object) -> tuple[int, bytes | None]:
-    """Read a count, and a seed or null; ValueError otherwise."""
+    """Parse a JSON list [image count, watermark seed or null]. Raise ValueError if it is malformed."""
     match value:
         case [int(count), seed] if count > 0:
             return count, None if seed is None else _hash("seeds", seed)
@@ -203,7 +203,7 @@ class Outbox:
         return tuple(sorted(found, key=lambda group: (group.path.stat().st_mtime_ns, group.path.name)))
 
     def parts_of(self, group_id: bytes) -> tuple[bytes, ...]:
-        """Return the statement ids of a submission's parts, given the `group` id on its receipt.
+        """Return the ids of the statements into which a large batch was split, given the `group` id on its receipt.
 
         Nodes do not index group ids, so the result is empty unless the submission was completed from this
         outbox.
@@ -216,14 +216,14 @@ class Outbox:
         return ()
 
     def stage_id(self, network: bytes, author: bytes, payload: bytes) -> bytes | None:
-        """Return the id of the statement in which the author already submitted this stage, or None."""
+        """Return the id of the statement in which `author` already submitted the provenance stage `payload`, or None."""
         try:
             return bytes.fromhex(self._stage_path(network, author, payload).read_text("ascii"))
         except (FileNotFoundError, ValueError):
             return None
 
     def keep_stage(self, network: bytes, author: bytes, payload: bytes, statement: bytes) -> None:
-        """Record the id of the statement that submitted a stage, so that later batches can reuse it."""
+        """Record the statement id of a submitted provenance stage, so that later batches can reuse it."""
         write_durably(self._stage_path(network, author, payload), statement.hex().encode("ascii"))
 
     def _stage_path(self, network: bytes, author: bytes, payload: bytes) -> Path:
@@ -335,7 +335,7 @@ def _encode(content: dict[str, Any]) -> bytes:
 
 
 def _decode(path: Path) -> dict[str, Any] | None:
-    """Return a JSON object, None when there is no file; CheckFailedError when it is damaged."""
+    """Read a file as a JSON object. Return None if it does not exist; raise CheckFailedError if it is damaged."""
     try:
         content = json.loads(path.read_bytes())
     except FileNotFoundError:

@@ -45,7 +45,7 @@ class BatchPlan:
     public: bool
     publication: str
     stages: tuple[str, ...]
-    """The labels of the stages that would be registered with the images."""
+    """The labels of the provenance stages (such as training) that would be registered with the images."""
     model: str | None
     parts: tuple[int, ...]
     """The number of images in each statement."""
@@ -120,7 +120,7 @@ def draft_batch(
 
 
 def plan_batch(folder: BatchFolder, draft: Draft, genesis: Genesis) -> BatchPlan:
-    """Split the result of `draft_batch` under a network's limits, and summarise it."""
+    """Summarise what submitting a batch would register, including how it is split into statements on this network."""
     parts = split(draft, folder.records, folder.looks, genesis.params)
     return BatchPlan(
         network_id=genesis.network_id,

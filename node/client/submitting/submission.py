@@ -25,10 +25,10 @@ STATEMENT_OVERHEAD_BYTES: Final = 704
 """Upper bound of a batch statement's size without its records: header (420 bytes), signature, seed and framing."""
 
 LEVELS: Final = (Receipt.REFUSED, Receipt.QUEUED, Receipt.RELAYED, Receipt.SEALED, Receipt.CONFIRMED)
-"""Receipt levels in rising order; a group is at the lowest level of its parts."""
+"""The receipt levels, from least to most progress. A batch has the lowest level of its statements."""
 
 MISSING: Final = "missing"
-"""Level of a part that no node has acknowledged."""
+"""The receipt level of a statement that no node has acknowledged."""
 
 
 def make_draft(
@@ -43,7 +43,10 @@ def make_draft(
     sealed: bool = False,
     unpublished: bool = False,
 ) -> Draft:
-    """Build the outbox draft of a batch. It is private if the producer or caller says so, or if it is encrypted."""
+    """Build the unsigned description of a batch that is stored in the outbox.
+
+    The batch is private if its folder is marked so, or if `private` or `sealed` (encrypted) is set.
+    """
     from ....consensus.statement import seed_commitment
     from ..batch.stages import mark_unpublished
     from .outbox import Draft
@@ -80,7 +83,7 @@ def make_draft(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Part:
-    """A slice of a batch that fits into one statement. `part_header` adds its references to the stages."""
+    """A slice of a batch's images that fits into one statement."""
 
     index: int
     payload: ImageBatch
@@ -143,7 +146,10 @@ def _runs(draft: Draft, images: int) -> Iterator[tuple[int, int, tuple[int, int]
 
 
 def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[str, bytes]) -> BatchHeader:
-    """Build the header to be signed for one part. `ids` maps the batch's stage labels to statement ids."""
+    """Build the header to be signed for one slice (`part`) of a batch.
+
+    `ids` maps the labels of the batch's provenance stages to their statement ids.
+    """
     from ....consensus.statement import ABSENT, BatchHeader, group_id
     from ..batch.stages import resolve
 
@@ -172,11 +178,11 @@ def part_header(draft: Draft, parts: Sequence[Part], part: Part, ids: Mapping[st
 
 @dataclass(slots=True, kw_only=True)
 class Item:
-    """The status of one statement of a submission: a stage, or a part of the batch."""
+    """The status of one statement of a submission, which registers a provenance stage or a slice of the images."""
 
     slot: str
     label: str
-    """The stage's label, or a text such as "part 1 of 3"."""
+    """The statement's display name: a provenance stage's label, or a text such as "part 1 of 3"."""
     images: int = 0
     id: bytes | None = None
     level: str = MISSING
@@ -199,7 +205,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SubmissionReceipt:
-    """The result of submitting a batch: the status of all its stages and parts, and of the upload."""
+    """The result of submitting a batch: the status of each of its statements, and of the upload of its files."""
 
     network: bytes
     author: bytes
@@ -222,18 +228,18 @@ class SubmissionReceipt:
 
     @property
     def level(self) -> str:
-        """The lowest level of all parts; `missing` when one is missing."""
+        """The progress of the batch's least advanced image statement, such as `missing` or `queued`."""
         levels = [item.level for item in self.parts]
         return MISSING if MISSING in levels else min(levels, key=LEVELS.index)
 
     @property
     def confirmations(self) -> int:
-        """The fewest confirmations of all parts."""
+        """The lowest confirmation count among the statements that register the batch's images."""
         return min(item.confirmations for item in self.parts)
 
     @property
     def is_resubmission(self) -> bool:
-        """Whether all parts had been submitted before."""
+        """Whether every statement that registers the batch's images had been submitted before."""
         return all(item.reused for item in self.parts)
 
     def to_json(self) -> dict[str, Any]:

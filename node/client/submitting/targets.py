@@ -25,7 +25,7 @@ class Target:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """A registration whose record the node still has."""
+    """A registration of an image whose record the node has not pruned."""
 
     author: bytes
     batch: bytes

@@ -31,7 +31,7 @@ ALREADY_PUBLIC: Final = {
 
 
 async def find_public(client: NodeApi, folder: BatchFolder, chosen: Publication) -> list[str]:
-    """Return warnings about images that an earlier registration made more public than `chosen` would."""
+    """Return warnings about images that are already registered more publicly than the visibility `chosen` now."""
     try:
         found = await client.find(list(folder.records.pixel_hashes()))
     except (NotFoundError, RefusedError):  # release 7d22a30 has no bulk lookup
@@ -66,7 +66,7 @@ async def publication_of(client: NodeApi, batch: dict[str, Any]) -> Publication:
 async def send_references(
     client: NodeApi, draft: Draft, records: Records, folder: BatchFolder | None, key: LedgerKey
 ) -> dict[str, Any]:
-    """Upload a thumbnail of each image for confirming matches, and return the receipt's `objects` summary."""
+    """Upload a thumbnail of each image, with which the node confirms visual matches. Return a summary of the upload."""
     from ..batch.folder import read_batch
 
     held, why = 0, "the files are not published"

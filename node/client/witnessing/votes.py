@@ -84,7 +84,7 @@ class Votes:
             self._votes[vote.height] = vote
 
     def at(self, height: int) -> Vote | None:
-        """Return the vote at a height."""
+        """Return this key's checkpoint vote for a block height, or None if it has not voted there."""
         return self._votes.get(height)
 
     def newest_first(self) -> Iterator[Vote]:

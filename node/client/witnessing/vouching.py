@@ -27,7 +27,10 @@ if TYPE_CHECKING:
     from .votes import Votes
 
 VOTES_COMPARED_MAX: Final = 150
-"""Most earlier votes to compare with the node's chain. Any others above its newest checkpoint count as conflicts."""
+"""Maximum number of a key's earlier checkpoint votes that are compared with the node's chain.
+
+Further votes above the newest checkpoint count as conflicts.
+"""
 
 
 class Contradiction(RefusedError):
@@ -117,7 +120,10 @@ async def create_checkpoint(
     wait: int,
     timeout_seconds: float,
 ) -> tuple[int, StatementStatus]:
-    """Vote for the block at `height` (None: `MARGIN_BLOCKS` below the tip); return that height and the vote's receipt."""
+    """Sign and submit a checkpoint vote. Return the block's height and the vote's status.
+
+    If `height` is None, vote for the block `MARGIN_BLOCKS` below the tip.
+    """
     node = await author.greet(client)
     tip = node.height
     wanted = tip - MARGIN_BLOCKS if height is None else height
