@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 DAY_SECONDS: Final = 86_400
 KEPT_SECONDS: Final = 7 * DAY_SECONDS
 PARTS: Final = 256
-"""Number of parts that a sweep is split into, by the first byte of the file hash, so that each is short."""
+"""Number of steps in the daily check for unregistered uploads: one per first byte of the file hash."""
 PART_SECONDS: Final = DAY_SECONDS / PARTS
 
 

@@ -19,7 +19,10 @@ from ..api.base.snapshot import Snapshot
 from ..store.schema import Table
 
 BLOCKS_READ_MAX: Final = 200
-"""Most new blocks read incrementally. If more have arrived, the catalogue is rebuilt from the state."""
+"""Maximum number of new blocks read incrementally.
+
+If more have arrived, the catalogue is rebuilt from the state.
+"""
 
 _ID_BYTES: Final = 32
 
@@ -32,7 +35,7 @@ class Entry:
     id: bytes
     author: bytes
     stage_type: int
-    """The `StageType` of a stage, or 0 for an image batch."""
+    """The `StageType` of a provenance stage (such as training), or 0 for an image batch."""
 
 
 class Catalogue:
@@ -47,7 +50,10 @@ class Catalogue:
     def newest(
         self, snapshot: Snapshot, stage_type: int, *, author: bytes | None = None, skip: int = 0, limit: int
     ) -> tuple[list[Entry], int]:
-        """Return a page of the entries of one stage type (0 for batches), newest first, and their total number."""
+        """Return a page of the provenance stages of one `StageType`, newest first, and their total number.
+
+        A `stage_type` of 0 selects image batches instead.
+        """
         with self._lock:
             self._follow(snapshot)
             entries = [
@@ -58,13 +64,13 @@ class Catalogue:
         return list(islice(reversed(entries), skip, skip + limit)), len(entries)
 
     def counted(self, snapshot: Snapshot, stage_type: int) -> Counter[bytes]:
-        """Count the entries of one stage type (0 for batches) by author."""
+        """Count by author the provenance stages of one `StageType`, or the image batches if `stage_type` is 0."""
         with self._lock:
             self._follow(snapshot)
             return Counter(entry.author for entry in self._entries if entry.stage_type == stage_type)
 
     def _follow(self, snapshot: Snapshot) -> None:
-        """Update the cached entries to match a snapshot's tip."""
+        """Update the cached list of batches and provenance stages to match a snapshot's tip."""
         chain = snapshot.chain
         tip = chain.tip_hash()
         if tip == self._tip:

@@ -21,7 +21,7 @@ from .face_standings import FaceStandings
 
 BATCHES_SEARCHED_MAX: Final = 20
 FACES_TRIED_MAX: Final = 64
-"""Most images examined in each batch when choosing the newest images for the home page."""
+"""Maximum number of images examined in each batch when choosing the newest images for the home page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,7 +43,10 @@ def face_page(
     per_page: int,
     snapshot: Snapshot | None = None,
 ) -> Page:
-    """Return page `number` of the images in these statements. With a snapshot, add their revocation status."""
+    """Return page `number`, counted from 1, of the grid of images that these statements register.
+
+    If `snapshot` is given, each image also gets its revocation status.
+    """
     batches = [(item, item.header.batch) for item in statements]
     total = sum(0 if batch is None else batch.record_count for _, batch in batches)
     pages = max(-(-total // per_page), 1)
@@ -56,7 +59,10 @@ def face_page(
 
 
 def mark_against(faces: Iterable[dict[str, Any]], standings: FaceStandings) -> None:
-    """Set each grid item's `against` to its revocation status, such as `withdrawn`, or to None if it is verified."""
+    """Set the key `against` of each displayed image to its revocation status, such as `withdrawn`.
+
+    The value is None for a verified image.
+    """
     for face in faces:
         batch, pixels = bytes.fromhex(face["batch"]), bytes.fromhex(face["pixel_hash"])
         result = standings.of_image(batch, face["index"], pixels)
@@ -69,7 +75,10 @@ def _faces(
     first: int,
     last: int,
 ) -> Iterator[dict[str, Any]]:
-    """Yield the grid items for images `first` to `last` - 1, decoding only the batches that contain them."""
+    """Yield the template values for images `first` to `last` - 1, counted across all the given batches.
+
+    Only the batches that contain those images are decoded.
+    """
     start = 0
     for statement, batch in batches:
         if batch is None:
@@ -99,12 +108,12 @@ def _face(
 
 
 def face_view(opened: OpenBatch, index: int, objects: ObjectFolder | None) -> dict[str, Any]:
-    """Return the grid item for one image of a decoded batch, without its revocation status."""
+    """Return the template values for one image of a decoded batch, without its revocation status."""
     return _face(opened.records[index], opened.statement, index, objects, public=opened.batch.public)
 
 
 def newest_faces(snapshot: Snapshot, objects: ObjectFolder | None) -> list[dict[str, Any]]:
-    """Return the grid items of the newest public images that are neither withdrawn nor disputed."""
+    """Return the template values for the newest public images that are neither withdrawn nor disputed."""
     return list(islice(_verified_faces(snapshot, objects), NEWEST_FACES))
 
 

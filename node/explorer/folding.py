@@ -15,21 +15,30 @@ from ..api.views.blocks import block_summary
 
 ROWS: Final = 12
 BLOCKS_LOOKED_AT_MAX: Final = 1_000
-"""Most blocks examined for one page of the block list. The next page continues where this one stopped."""
+"""Maximum number of blocks examined for one page of the block list.
+
+The next page continues where this one stopped.
+"""
 BLOCKS_KEPT: Final = 4_096
-"""Most entries in each cache of the block list: the statement kinds per block, and the runs of quiet blocks."""
+"""Maximum number of entries in each of the caches behind the home page's list of blocks."""
 
 Kinds = tuple[tuple[str, int], ...]
 _EMPTY_ROOT: Final = EMPTY_BODY.root()
 
 
 class Folding:
-    """Builds the rows of the explorer's block list, collapsing runs of blocks without content. It is thread-safe."""
+    """Builds the rows of the explorer's block list. It is thread-safe.
+
+    Consecutive blocks that are empty or contain only checkpoint votes are collapsed into one row.
+    """
 
     def __init__(self) -> None:
         self._known: dict[bytes, Kinds] = {}
         self._quiet: dict[bytes, int] = {}
-        """Maps an empty or checkpoint-only block's hash to the lowest known height of the run that it ends."""
+        """Caches sequences of consecutive blocks that are empty or contain only checkpoint votes.
+
+        Maps the hash of a sequence's highest block to the lowest height known to belong to it.
+        """
 
     def rows(self, snapshot: Snapshot, before: int | None) -> dict[str, Any]:
         """Return the block list's rows below height `before`, newest first, and where the next page starts.
@@ -68,7 +77,10 @@ class Folding:
         _trim_cache(self._quiet)
 
     def _kinds(self, snapshot: Snapshot, sealed: SealedHeader) -> Kinds:
-        """Count a block's statements by kind, most frequent first. Empty for an empty or checkpoint-only block."""
+        """Return (kind, count) for the statements of a block, most frequent kind first.
+
+        The result is empty if the block has no statements, or only checkpoint votes.
+        """
         if sealed.header.body_root == _EMPTY_ROOT:
             return ()
         known = self._known.get(sealed.hash)

@@ -36,11 +36,11 @@ from .faces import face_view, standing
 FACES_OF_A_BATCH: Final = 12
 FACES_OF_A_MODEL: Final = 8
 TRIED_MAX: Final = 32
-"""Most images examined when searching for a sample that has not been withdrawn."""
+"""Maximum number of images examined when searching for a sample that has not been withdrawn."""
 BATCHES_COUNTED_MAX: Final = 10_000
-"""Most batches counted for one model on the models page."""
+"""Maximum number of batches counted for one model on the models page."""
 BATCHES_SEARCHED_MAX: Final = 20
-"""Most recent batches of a model searched for sample images, since some may be private or withdrawn."""
+"""Number of a model's newest batches that are searched for sample images. Some may be private or withdrawn."""
 MAKERS: Final = frozenset({Role.PRODUCER, Role.SUBMITTER})
 
 
@@ -85,7 +85,7 @@ class Gallery:
         }
 
     def clusters(self, place: Place, opened: OpenBatch) -> list[dict[str, Any]]:
-        """Return the clusters of a batch, largest first, each with its most typical image."""
+        """Return the clusters of a batch, largest first, each with its most typical image by perceptual hash."""
         column = self._snapshot.chain.reader.get(Table.LOOKS, place.encode())
         looks = None if column is None else np.frombuffer(column, np.uint8).reshape(-1, LOOK_BYTES)
         found = []

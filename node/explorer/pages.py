@@ -49,7 +49,7 @@ STATIC_CACHE: Final = "public, max-age=31536000, immutable"
 
 @dataclass(slots=True)
 class FirstPage:
-    """The cached HTML of the home page, with the cache key `shown` for which it was rendered."""
+    """The cached HTML of the home page. It is reused as long as its cache key, `shown`, stays the same."""
 
     shown: tuple[object, ...] = ()
     body: bytes = b""
@@ -161,7 +161,10 @@ async def image(request: web.Request) -> web.Response:
 
 
 def _deciding_claim(image: Any) -> Any | None:
-    """Return the oldest registration whose status equals the image's overall result, or None if that is unknown."""
+    """Return the registration that decided an image's overall result: the oldest one with that same status.
+
+    Returns None if no such registration is known.
+    """
     if image["result"] is None:
         return None
     kept = [claim for claim in image["claims"] if not claim["pruned"]]

@@ -62,7 +62,10 @@ def check_proof(snapshot: Snapshot, data: bytes, upload: Upload | None) -> dict[
 
 
 def _subject(record: Record, upload: Upload | None) -> Subject:
-    """Return the hashes that the proof must match. For the registered file itself, the file hash is enough."""
+    """Return the hashes of the uploaded image that a proof file must match, or no hashes if there is no upload.
+
+    If the upload is byte for byte the registered file, its file hash alone is returned.
+    """
     if upload is None:
         return Subject()
     if upload.file_hash == record.file_hash:

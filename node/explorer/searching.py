@@ -18,7 +18,7 @@ from ..store.schema import Table
 FOUND_MAX: Final = 20
 DIGITS: Final = 64
 DIGITS_MIN: Final = 6
-"""Fewest hex digits that count as an abbreviated hash in a search."""
+"""Minimum number of hex digits that count as an abbreviated hash in a search."""
 
 _HEIGHT: Final = re.compile(r"#?\d{1,3}([ ,.'’\u00a0\u202f]?\d{3})*|#?\d{1,19}")
 _HASH: Final = re.compile(rf"(0x)?([0-9a-f]{{{DIGITS_MIN},{DIGITS}}})(…|\.\.\.)?")
@@ -67,7 +67,10 @@ def _named(snapshot: Snapshot, wanted: str) -> Iterator[Found]:
 
 
 def _with_prefix(snapshot: Snapshot, digits: str) -> Iterator[Found]:
-    """Yield the blocks, statements, images and keys that start with these digits. File hashes must be complete."""
+    """Yield the blocks, statements, images and keys whose hash or key starts with these hex digits.
+
+    An image is found by its file hash only if all 64 digits are given.
+    """
     chain, seen = snapshot.chain, set[bytes]()
     first = bytes.fromhex(digits.ljust(DIGITS, "0"))
     last = bytes.fromhex(digits.ljust(DIGITS, "f"))
@@ -90,7 +93,7 @@ def _with_prefix(snapshot: Snapshot, digits: str) -> Iterator[Found]:
 
 
 def _images(snapshot: Snapshot, first: bytes, last: bytes) -> Iterator[bytes]:
-    """Yield the registered pixel hashes from `first` to `last`. A hash repeats if several index runs contain it."""
+    """Yield the registered pixel hashes that sort between `first` and `last` inclusive, possibly with repeats."""
     reader = snapshot.chain.reader
     for run in whole_runs(reader, Table.PIXEL_RUNS):
         packed = pixel_hashes_from(reader, run, run, first, FOUND_MAX)

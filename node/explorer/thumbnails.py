@@ -21,15 +21,15 @@ from ..api.base.uploads import Uploads
 from ..api.handlers.context import CONTEXT, context_of
 
 SIDE_PIXELS: Final = 256
-"""Longest side of a thumbnail. Smaller images are not scaled, so that 32-pixel faces stay exact."""
+"""Maximum width and height of a thumbnail in pixels. Smaller images are not scaled, so they stay exact."""
 
 EXACT_SIDE_PIXELS: Final = 64
-"""Thumbnails up to this side length are PNG. Larger ones are JPEG, which takes a tenth of the bytes."""
+"""Maximum side length in pixels of a PNG thumbnail. Larger ones are JPEG, which takes a tenth of the bytes."""
 
 JPEG_QUALITY: Final = 82
 KEPT_BYTES: Final = 16 << 20
 WAITING_MAX: Final = 200
-"""Most thumbnail requests waiting to be generated. Further requests get 503."""
+"""Maximum number of thumbnail requests waiting to be generated. Further requests get 503."""
 
 CACHE: Final = "private, max-age=3600"
 """Cache-Control value for thumbnails. It is short-lived, because an operator may hide an image later."""
@@ -50,7 +50,7 @@ def make_thumbnail(data: bytes) -> Thumbnail | None:
 
 
 def small_copy(pixels: Pixels) -> Thumbnail:
-    """Encode pixels as a thumbnail, scaling them down to at most `SIDE_PIXELS` a side."""
+    """Encode an image as a thumbnail, scaled down to a width and height of at most `SIDE_PIXELS` pixels."""
     pixels = reduced(pixels, (4 * SIDE_PIXELS) ** 2)
     image = Image.frombytes("RGB", (pixels.width, pixels.height), pixels.rgb)
     image.thumbnail((SIDE_PIXELS, SIDE_PIXELS))

@@ -47,7 +47,10 @@ class PeerAdmin:
         clock_ms: Callable[[], int],
         save: Callable[[], Awaitable[None]],
     ) -> None:
-        """`links` are the open connections, `end` closes one, and `save` stores the address book and bans."""
+        """Manage the peers in `links`, the open connections by peer id.
+
+        `end` closes a connection, and `save` writes the address book and the bans to the store.
+        """
         self._admission = door
         self._links = links
         self._end = end
@@ -62,7 +65,7 @@ class PeerAdmin:
 
     @property
     def counts(self) -> PeerCounts:
-        """Counters of offences, bans, evictions and feeler connections since the node started."""
+        """Counters of offences, bans, evictions and address test connections ("feelers") since the node started."""
         return self._admission.counts
 
     def connections(self) -> Counter[str]:

@@ -16,16 +16,16 @@ BACKLOG_BYTES_MAX = 32 * 2**20
 """Size of the backlog above which the node stops reading from peers."""
 
 TAKE_BYTES_MAX = 16 * 2**20
-"""Most bytes of blocks taken from the backlog at once, so that stored blocks leave memory promptly."""
+"""Maximum bytes of blocks dequeued for processing at once, so that stored blocks leave memory promptly."""
 
 STATEMENTS_TAKEN = 256
-"""Most statements taken from the backlog at once, so that a new block does not wait behind them all."""
+"""Maximum number of statements dequeued at once, so that a new block does not wait behind them all."""
 
 GATHER_SECONDS = 0.1
-"""Minimum interval between batches of statements that are smaller than `STATEMENTS_TAKEN`."""
+"""Minimum interval between two batches of received statements, unless a full batch is waiting."""
 
 SOURCES_MAX = 4_096
-"""Most blocks whose sending peer is remembered until they are connected or rejected."""
+"""Maximum number of blocks whose sending peer is remembered until they are connected or rejected."""
 
 
 class Backlog:
@@ -38,9 +38,9 @@ class Backlog:
         self._bytes = 0
         self._work = asyncio.Event()
         self._enough = asyncio.Event()
-        """Set while a block or a full batch of statements is queued."""
+        """Set while a block, or at least `STATEMENTS_TAKEN` statements, are waiting to be processed."""
         self._statements_at = 0.0
-        """Monotonic time from which even a partial batch of statements may be taken."""
+        """Monotonic time from which queued statements are processed even if there are fewer than `STATEMENTS_TAKEN`."""
         self._room = asyncio.Event()
         self._sources: OrderedDict[bytes, PeerId] = OrderedDict()
 

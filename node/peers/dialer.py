@@ -66,7 +66,7 @@ class Dialer:
         manual: Sequence[Endpoint],
         clock_ms: Callable[[], int],
     ) -> None:
-        """`plan` chooses the addresses to dial; `manual` lists the peers in the configuration."""
+        """`plan` chooses the addresses to dial. `manual` lists the peers named in the node's configuration."""
         self._plan = plan
         self._door = door
         self._book = door.book
@@ -86,7 +86,7 @@ class Dialer:
         """The result of the first attempt to reach each configured peer: its error, or None on success."""
 
     async def run(self) -> None:
-        """Dial and redial the addresses that the plan chooses, until cancelled.
+        """Keep opening outbound connections to peers, until cancelled.
 
         Raises:
             WrongNetworkPeers: every configured peer is on another network, and no other peer was ever
@@ -105,7 +105,10 @@ class Dialer:
                 await asyncio.sleep(POLL_SECONDS)
 
     def _should_search(self) -> bool:
-        """Return whether to search the address book now, and count the search. Backs off while nothing changes."""
+        """Return whether to search the address book now for a peer to dial, and if so count the search.
+
+        Searches become less frequent while the connections and the number of addresses stay the same.
+        """
         now = time.monotonic()
         state = tuple(self._hub.links), tuple(self._busy), len(self._book)
         if state != self._last_state:
@@ -175,7 +178,10 @@ class Dialer:
         await self._serve(dial, connection, before)
 
     def _local_for(self, dial: Dial) -> LocalNode:
-        """Return this node's handshake details for a dial. Block-relay connections omit the listening port."""
+        """Return the details that this node sends in the handshake of an outbound connection.
+
+        A connection that relays only blocks does not reveal the listening port.
+        """
         if dial.kind.is_block_relay:
             return replace(
                 self._local, services=Service.BODIES, listen_port=0, avoids=self._hub.is_connected_to

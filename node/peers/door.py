@@ -24,7 +24,7 @@ from .rules.entry import Endpoint
 from .rules.eviction import InboundPeer, choose_to_evict
 
 KEYS_MAX: Final = 1_024
-"""Most addresses for which the node key seen there is remembered."""
+"""Maximum number of addresses for which the node key seen there is remembered."""
 
 _log = logging.getLogger(__name__)
 
@@ -45,7 +45,11 @@ class PeerDoor:
         allow: Sequence[PeerPattern] = (),
         deny: Sequence[PeerPattern] = (),
     ) -> None:
-        """If `allow` is not empty, only those peers are admitted, and they are never evicted. `deny` overrides it."""
+        """Set up admission control for at most `max_inbound` inbound peers.
+
+        If `allow` is not empty, only the peers that it matches are admitted, and they are never evicted. A
+        peer that matches `deny` is rejected even if `allow` matches it too.
+        """
         self.book = book
         self.bans = bans
         self.max_inbound = max_inbound
@@ -74,7 +78,7 @@ class PeerDoor:
     # Allow list, deny list and bans.
 
     def admits_host(self, host: str) -> bool:
-        """Return whether a host passes the lists and bans, as far as can be known before the handshake."""
+        """Return whether the allow list, deny list and bans admit a host whose node key is not known yet."""
         if canonical_host(host) is None:
             return True  # a DNS name; its address is checked after connecting
         if any(item.matches(host) for item in self._deny):
@@ -93,7 +97,7 @@ class PeerDoor:
         return ban is None or (not ban.by_operator and self.book.is_manual(endpoint))
 
     def refusal(self, connection: Connection, dialed: Endpoint | None) -> Refusal | None:
-        """Return why the lists or bans reject an authenticated peer, or None if it is admitted."""
+        """Return why the allow list, deny list or a ban rejects an authenticated peer, or None if it is admitted."""
         host, key = connection.remote[0], connection.peer.node_key
         if not self._is_admitted(host, key):
             return Reason.BANNED, "this node's allow or deny list excludes this peer"
@@ -145,7 +149,10 @@ class PeerDoor:
     # Misbehaviour.
 
     def on_refused(self, remote: tuple[str, int], error: HandshakeError) -> None:
-        """Discourage an address that broke the protocol during the handshake, before its node key was known."""
+        """Mark an address as first to be evicted, because it broke the protocol during the handshake.
+
+        Its node key is not known at that point, and so cannot be banned.
+        """
         if error.misbehaviour:
             self.bans.discourage(remote[0], self._clock_ms() + PROTOCOL_BAN_SECONDS * 1_000)
 

@@ -38,7 +38,7 @@ class EquivocationWatch:
         found: Equivocations,
         now_ms: Callable[[], int],
     ) -> None:
-        """Record equivocations in `found`, which is shared with the synchroniser."""
+        """Record conflicting blocks and statements in the detector `found`, which block synchronisation also uses."""
         self.found = found
         self.tell: Callable[[Equivocation], None] = lambda _found: None
         """Callback that is called once for each new equivocation."""
@@ -58,7 +58,11 @@ class EquivocationWatch:
             self.found.on_header(node, self._now_ms())
 
     def on_update(self, update: ChainUpdate, drops: Sequence[Drop]) -> None:
-        """Check the statements of connected and disconnected blocks, and forget those dropped as invalid."""
+        """Check the statements of connected and disconnected blocks for conflicts with earlier statements.
+
+        Statements in `drops` that the mempool dropped as invalid are forgotten, so that their authors may
+        replace them.
+        """
         for block in (*whole(update.disconnected), *whole(update.connected)):
             self._take(block.body.statements, block.header.height)
         self.found.forget((drop.author, drop.sequence, drop.id) for drop in drops if drop.code not in TAKEN)
@@ -76,7 +80,10 @@ class EquivocationWatch:
     async def on_refused(
         self, refused: Iterable[tuple[Statement, RuleViolation | MempoolRefusal]]
     ) -> list[Statement]:
-        """Check rejected statements for equivocation, and return the suspects whose signatures are forged."""
+        """Check whether statements rejected for a used sequence number prove that their author signed twice.
+
+        Returns those of the conflicting statements whose signature is invalid.
+        """
         suspects = []
         for statement, error in refused:
             if error.code not in TAKEN:

@@ -43,13 +43,16 @@ from .work import HubWork
 DETAIL_CHARACTERS_MAX = 200
 
 ASKED_WHEN_FULL = 64
-"""Number of statements still requested at a time when the mempool is full, since they may displace others."""
+"""Number of statements requested from peers at a time while the mempool is full.
+
+Requests continue because a new statement may displace one in the mempool.
+"""
 
 PROBE_SECONDS = 5.0
-"""Time within which an existing connection must show life after the same peer opens a duplicate."""
+"""Seconds within which an existing connection must respond after the same peer has opened a second one."""
 
 SMALL_BYTES = 64 * 2**10
-"""The total of all peers' send queues is checked only when one queue exceeds this size."""
+"""Size of one peer's send queue above which the limit on the total of all send queues is checked."""
 
 _log = logging.getLogger(__name__)
 
@@ -125,7 +128,10 @@ class PeerHub:
         return max(ASKED_WHEN_FULL, pool.limits.statements - len(pool))
 
     def find_statement(self, leaf: bytes) -> Statement | None:
-        """Find a statement by leaf hash in the mempool, the latest blocks or the administrators' votes."""
+        """Find a statement by its Merkle leaf hash, or return None if it is unknown.
+
+        The mempool, the latest blocks and the administrators' checkpoint votes are searched.
+        """
         return self._runner.intake.find(leaf) or self._recent.get(leaf) or self._runner.chain.votes.get(leaf)
 
     def _is_unconfirmed(self, leaf: bytes) -> bool:
@@ -279,7 +285,7 @@ class PeerHub:
             self.perform(self.images.on_disconnected(link.id))
 
     async def close(self) -> None:
-        """Close all connections with a shutdown notice, and reject any later ones."""
+        """Close all peer connections with a shutdown notice, and reject new connections from now on."""
         self._stopping = True
         for link in list(self.links.values()):
             self.end(link, Reason.SHUTDOWN, "this node is stopping")

@@ -45,16 +45,16 @@ from .gossip import AddressGossip
 from .link import PeerLink
 
 HEADERS_CHECKED_ON_LOOP = 8
-"""Most header signatures verified on the event loop. Larger messages are verified in a thread."""
+"""Maximum number of header signatures verified on the event loop. Larger messages are verified in a thread."""
 
 HEADERS_READ_ON_LOOP = 64
-"""Most headers read from the store on the event loop. Larger replies are read in a thread."""
+"""Maximum number of headers read from the store on the event loop. Larger replies are read in a thread."""
 
 STATEMENTS_READ_IN_A_TURN = 64
-"""Most statements decoded before yielding to the event loop: about 4 ms of work."""
+"""Maximum number of statements decoded before yielding to the event loop: about 4 ms of work."""
 
 STATEMENT_BYTES_READ_IN_A_TURN = 256 * 2**10
-"""Bytes of statements after which decoding yields to the event loop. The last one may exceed the limit."""
+"""Bytes of statements decoded before yielding to the event loop. The last statement may exceed this limit."""
 
 _log = logging.getLogger(__name__)
 
@@ -73,7 +73,7 @@ class Inbox:
         clock_ms: Callable[[], int],
         images: ImageExchange | None = None,
     ) -> None:
-        """`links` is the live table of connections; a peer may leave it while its message is being handled."""
+        """`links` maps peer ids to the open connections. A peer may disconnect while its message is being handled."""
         self._chain = chain
         self._sync = sync
         self._relay = relay

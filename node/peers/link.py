@@ -32,7 +32,10 @@ from .rules.gossip import AddressAllowance
 from .rules.outbound import DialKind
 
 OUTBOX_MESSAGES_MAX = 4_096
-"""Most messages queued for one peer. A peer that lets more pile up is disconnected as too slow."""
+"""Maximum number of messages queued for one peer.
+
+A peer that lets more pile up is disconnected as too slow.
+"""
 
 OUTBOX_PAUSE_MESSAGES = 64
 """Number of messages queued for a peer above which the node stops reading that peer's requests."""
@@ -113,7 +116,7 @@ class PeerLink:
 
     @property
     def blocks_only(self) -> bool:
-        """Whether this connection relays only blocks, and no statements or addresses, at either side's request."""
+        """Whether this connection relays only blocks, and no statements or addresses. Either end can request that."""
         if self.dialed is not None:
             return self.kind.is_block_relay
         return Service.RELAY not in self.connection.peer.services
@@ -172,7 +175,7 @@ class PeerLink:
         return True
 
     def end(self) -> None:
-        """Mark the link as closed, discard its send queue, and wake any task waiting in `room`."""
+        """Mark this peer connection as closed, discard its send queue, and wake the tasks waiting for queue space."""
         self._ended = True
         self._outbox.clear()
         self._images.clear()

@@ -44,10 +44,9 @@ _log = logging.getLogger(__name__)
 
 
 class Peering:
-    """The complete peer networking of one node.
+    """The complete peer networking of one node. `run` works until it is cancelled.
 
-    `run` works until it is cancelled. Call `save_last` afterwards to store the anchor peers for the next
-    start.
+    Call `save_last` afterwards, to store which peers to reconnect to at the next start.
     """
 
     def __init__(
@@ -174,7 +173,7 @@ class Peering:
         await self._runner.call(partial(save_picture, self._store, snapshot))
 
     async def save_last(self) -> None:
-        """Save the address book and bans at a clean shutdown, together with the anchor peers for the next start."""
+        """At a clean shutdown, save the address book, the bans, and the peers to reconnect to at the next start."""
         snapshot = take_picture(self.book, self.bans, self._clock_ms(), self._last_anchors)
         try:
             await self._runner.call(partial(save_picture, self._store, snapshot))

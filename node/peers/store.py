@@ -39,17 +39,17 @@ Rows = Mapping[Table, Mapping[bytes, bytes]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PeerMemory:
-    """The address book, bans and anchor peers loaded from the store at startup."""
+    """The address book, the bans and the peers to reconnect to ("anchors"), as loaded from the store at startup."""
 
     book: AddressBook
     bans: BanList
     anchors: tuple[Endpoint, ...]
     trouble: StoreError | None = None
-    """The store error that prevented deleting the anchors after loading them, if any."""
+    """The store error that prevented deleting the saved list of peers to reconnect to after loading it, if any."""
 
 
 def load_memory(store: Store, *, random: RandomSource, new_secret: Callable[[], bytes]) -> PeerMemory:
-    """Load the address book, bans and anchor peers of the last run, and delete the stored anchors."""
+    """Load the saved address book, bans and peers to reconnect to, and delete that last list from the store."""
     with store.read() as reader:
         rows = dict(reader.scan(Table.PEERS))
         ban_rows = dict(reader.scan(Table.BANS))
@@ -74,7 +74,10 @@ def load_memory(store: Store, *, random: RandomSource, new_secret: Callable[[], 
 
 
 def _entries(values: Iterable[bytes]) -> list[AddressEntry]:
-    """Decode stored addresses, skipping bad rows. Tried addresses come first, so that they win slot collisions."""
+    """Decode stored peer addresses, skipping malformed ones.
+
+    Addresses that have been connected to come first, so that they win any collision in the address book.
+    """
     entries = []
     for value in values:
         try:

@@ -31,7 +31,7 @@ from .link import PeerLink
 from .recent import RecentStatements
 
 ADMIT_GROUP = 256
-"""Most statements passed to the mempool in one call."""
+"""Maximum number of statements passed to the mempool in one call."""
 
 TICK_SECONDS = 0.25
 
@@ -42,7 +42,7 @@ Those peers relay the statements, so most need not be announced by the time the 
 """
 
 TOLD_SHARE = 16
-"""One in this many peers gets statement announcements each round, so that no peer waits too long."""
+"""Each round of statement announcements goes to one in this many peers, so that no peer waits too long."""
 
 FLUSH_SECONDS = 0.3
 """Minimum interval between rounds of statement announcements. Statements that arrive meanwhile are batched."""
@@ -121,7 +121,10 @@ class HubWork:
         await self.equivocations.on_stale(item.block for item in ready)
 
     def _on_refused(self, block_hash: bytes, error: ConsensusError) -> None:
-        """Handle a rejected block. Punish its sender only if it claimed the block as part of its active chain."""
+        """Handle a block from a peer that the chain has rejected.
+
+        The peer is punished only if it claimed the block as part of its own active chain.
+        """
         peer = self.backlog.take_source(block_hash)
         guilty = isinstance(error, RuleViolation) and error.rule.punish
         if peer is not None and guilty and self._sync.vouches(peer, block_hash):
@@ -173,7 +176,7 @@ class HubWork:
             link.last_statement = time.monotonic()
 
     def _credit_block(self, block: Block) -> None:
-        """Credit the peer that first delivered a newly connected block."""
+        """Record which peer first delivered a newly connected block, which helps to protect that peer from eviction."""
         peer = self.backlog.take_source(block.hash)
         link = None if peer is None else self._links.get(peer)
         if link is not None:

@@ -34,7 +34,11 @@ class Announcers:
         return len(self._chosen)
 
     def fill(self, peers: Iterable[tuple[PeerId, bool]]) -> list[tuple[PeerId, bool]]:
-        """Fill the free high-bandwidth slots from `(peer, is_outbound)` pairs, preferring outbound peers."""
+        """Choose peers to announce blocks in high-bandwidth mode until all slots are taken, outbound peers first.
+
+        `peers` are the candidates, as `(peer, is_outbound)`. Returns `(peer, True)` for each newly chosen
+        peer.
+        """
         changes = []
         for peer, outbound in sorted(peers, key=lambda item: not item[1]):
             if len(self._chosen) < self._slots and peer not in self._chosen:
@@ -65,6 +69,9 @@ class Announcers:
         return [*changes, (peer, True)]
 
     def _least_recent(self, *, keep_outbound: bool) -> PeerId | None:
-        """Return the peer that delivered least recently. With `keep_outbound`, skip the only outbound peer."""
+        """Return the high-bandwidth peer that has gone longest without delivering a block, or None if none qualifies.
+
+        With `keep_outbound`, an outbound peer is skipped if it is the only outbound one.
+        """
         spared = keep_outbound and sum(self._chosen.values()) == 1
         return next((peer for peer, outbound in self._chosen.items() if not (spared and outbound)), None)

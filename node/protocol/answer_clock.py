@@ -9,7 +9,10 @@ from __future__ import annotations
 
 
 class AnswerClock:
-    """Tracks one peer's latest reply, to exclude queueing time from timeouts. Times are monotonic seconds."""
+    """Tracks a peer's latest reply, so that time spent queued behind other requests does not cause a timeout.
+
+    Times are monotonic seconds.
+    """
 
     def __init__(self) -> None:
         self.heard = 0.0

@@ -15,7 +15,7 @@ from ...consensus.statement import Statement
 from ...consensus.validation import check_payload_hash
 
 StatementByLeaf = Callable[[bytes], Statement | None]
-"""A function that finds a statement by its leaf hash in the mempool or in recent blocks."""
+"""A function that finds a statement in the mempool or recent blocks by its Merkle leaf hash, or returns None."""
 
 
 class BodyAssembly:
@@ -52,7 +52,7 @@ class BodyAssembly:
             self._missing.setdefault(leaf, index)
 
     def fill(self, source: StatementByLeaf) -> None:
-        """Add every missing statement that `source` can find locally."""
+        """Add to this block body each missing statement that `source`, a local lookup by Merkle leaf hash, finds."""
         for leaf in list(self._missing):
             statement = source(leaf)
             if statement is not None:
@@ -76,7 +76,10 @@ class BodyAssembly:
                 self.received_bytes += statement.size_bytes
 
     def add_by_leaf(self, statements: Iterable[Statement]) -> int:
-        """Add the given statements that this body lacks, and return their count. The caller checks payloads."""
+        """Add those of the given statements that this block body lacks, and return how many were added.
+
+        The caller must have checked each payload against its hash.
+        """
         taken = 0
         for statement in statements:
             if statement.leaf in self._missing:

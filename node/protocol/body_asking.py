@@ -93,7 +93,10 @@ class BodyAsking:
         return BlockReady(block, peer)
 
     def _unrequested(self, path: ChainPath) -> Iterator[HeaderNode]:
-        """Yield the blocks in a path's download window whose bodies have not been requested."""
+        """Yield the next blocks of a peer's chain (`path`) whose bodies have not been requested yet.
+
+        Only the download window is examined: `window_blocks` blocks from the first missing body.
+        """
         return (node for node in path.window(self._limits.window_blocks) if self._is_unrequested(node))
 
     def _is_unrequested(self, node: HeaderNode) -> bool:
@@ -114,7 +117,11 @@ class BodyAsking:
         since: float | None = None,
         whole: bool = False,
     ) -> Action:
-        """Request a body's missing statements by leaf hash, or as a chunk starting at the first missing one."""
+        """Return the action that asks a peer for the missing statements of a block body.
+
+        If few are missing, they are requested individually by hash. Otherwise, or with `whole`, the request
+        is for consecutive statements from the first missing one.
+        """
         block_hash, missing = assembly.sealed.hash, assembly.missing_leaves()
         few = missing and (assembly.reused or len(missing) <= 1) and len(missing) <= MAX_INVENTORY
         by_leaf = bool(few) and not whole
@@ -165,9 +172,9 @@ class BodyAsking:
         return bool(late)
 
     def _overdue_body(self, peer: PeerId, state: SyncPeer, now: float) -> list[bytes]:
-        """Return the block hash of a peer's oldest pending request if the whole body is overdue.
+        """Return a list with the block hash of a peer's oldest body request if it timed out, or else an empty list.
 
-        A large body that is slow but not yet overdue is released, so that other peers can send the rest.
+        A large body that is slow but has not timed out is also made available for requests to other peers.
         """
         block_hash, ask = next(iter(state.in_flight.items()))
         size_bytes = 0 if ask.download is None else ask.download.size_bytes
@@ -178,7 +185,10 @@ class BodyAsking:
         return []
 
     def on_window(self, now: float) -> PeerId | None:
-        """Find the peer that stalls the download window, release its requests to other peers, and return it."""
+        """Return the peer whose slow reply holds up the block download, or None if there is none.
+
+        Its pending bodies can then be requested from other peers.
+        """
         stall = self._window.find(now)
         if stall is None:
             return None

@@ -27,7 +27,11 @@ class BodyBudget:
     def __init__(
         self, assemblies: Mapping[bytes, BodyAssembly], asked: Container[bytes], limit_bytes: int
     ) -> None:
-        """`assemblies` maps block hashes to partial bodies; `asked` has the hashes with a pending request."""
+        """Limit the block bodies being downloaded to `limit_bytes` in total.
+
+        `assemblies` maps block hashes to partly downloaded bodies. `asked` contains the hashes of the blocks
+        with a pending request.
+        """
         self._assemblies = assemblies
         self._asked = asked
         self._limit_bytes = limit_bytes

@@ -41,7 +41,10 @@ class BodySync(BodyAsking):
     def on_announced(
         self, peer: PeerId, node: HeaderNode, sealed: SealedHeader, message: AnnounceBlock, now: float
     ) -> list[Action]:
-        """Start assembling an announced block now if possible; otherwise leave it to the download schedule."""
+        """Start collecting the body of a block that a peer announced, and return the resulting actions.
+
+        A body that cannot be assembled now is left to the regular block download.
+        """
         self._counts.announcements_known += node.has_body or node.hash in self.downloads.ready
         has_list = bool(message.leaves) or message.byte_count == 0
         if not self._assembles_now(node):
@@ -88,7 +91,7 @@ class BodySync(BodyAsking):
         return ask is None or not ask.is_leaves
 
     def _assembles_now(self, node: HeaderNode) -> bool:
-        """Return whether an announced block should be assembled now, ahead of the download schedule."""
+        """Return whether to collect an announced block's body at once, without waiting for the regular block download."""
         assemblies, ready = self.downloads.assemblies, self.downloads.ready
         return not (
             node.has_body
@@ -150,7 +153,10 @@ class BodySync(BodyAsking):
         return self._continue_download(peer, ask, now)
 
     def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
-        """Add received statements to the partial block bodies that lack them. The caller checks payloads."""
+        """Add received statements to the partly downloaded block bodies that lack them.
+
+        The caller must have checked each payload against its hash.
+        """
         state, leaves = self._peers.get(peer), {item.leaf for item in statements}
         asks = {} if state is None else state.in_flight
         answered = {item: ask for item, ask in asks.items() if not leaves.isdisjoint(ask.leaves)}
@@ -170,7 +176,11 @@ class BodySync(BodyAsking):
         return actions + (self.schedule(now) if actions else [])
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
-        """Handle `NotFound`: try another peer for a body, or request a body chunk instead of single statements."""
+        """Handle a peer's reply that it lacks requested data.
+
+        A missing block body is requested from another peer. If single statements are missing, the request is
+        repeated for a consecutive range of the body.
+        """
         state = self._peers[peer]
         if message.missing is not Missing.STATEMENT:
             for block_hash in message.hashes:
@@ -189,9 +199,11 @@ class BodySync(BodyAsking):
         return actions
 
     def _continue_download(self, peer: PeerId, ask: Ask, now: float, *, whole: bool = False) -> list[Action]:
-        """After a peer's reply, emit the block if it is complete, or request the rest unless another peer has the job.
+        """Continue downloading a block body after a peer has answered the request `ask`.
 
-        With `whole`, the rest is requested as a chunk, even if few statements are missing.
+        A complete block is passed to the chain. The rest of an incomplete one is requested from the same
+        peer, unless another peer is now responsible or the byte limit is reached. With `whole`, the request
+        is for a consecutive range of statements, even if few are missing.
         """
         state, assembly, download = self._peers[peer], _assembly_of(ask), ask.download
         since = ask.since + state.clock.waited(ask.asked)
@@ -228,7 +240,7 @@ class BodySync(BodyAsking):
             self.downloads[block_hash] = self.downloads.begun(sealed)
 
     def is_settled(self, block_hash: bytes) -> bool:
-        """Return whether a block needs no download because it is stored, invalid or no longer in the tree."""
+        """Return whether a block needs no download because it is stored, invalid or no longer a known header."""
         node = self._chain.tree.get(block_hash)
         return node is None or node.has_body or node.invalid
 

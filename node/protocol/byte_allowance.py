@@ -13,7 +13,7 @@ class ByteAllowance:
         self._filled_at = now
 
     def has_left(self, now: float) -> bool:
-        """Refill the bucket for the elapsed time, and return whether any bytes are available."""
+        """Add the bytes earned since the last call to this rate limiter, and return whether any are available."""
         self._left = min(self._left + max(now - self._filled_at, 0.0) * self._per_second, self._burst_bytes)
         self._filled_at = now
         return self._left > 0

@@ -33,14 +33,17 @@ class Download:
     """The download state of one block body: first being assembled, then waiting to be connected."""
 
     assembly: BodyAssembly | None
-    """The partial body. None once it is complete or was discarded, after which replies for it are ignored."""
+    """The partly downloaded block body, or None once it is complete or discarded.
+
+    Replies that arrive while this is None are ignored.
+    """
     owner: PeerId | None = None
     """The peer currently responsible for the rest of the body. Slower peers may have requests pending too."""
     ready: ReadyBlock | None = None
 
     @property
     def size_bytes(self) -> int:
-        """Size of the body, or 0 if it is unknown."""
+        """Size of the block body in bytes, or 0 if it is unknown."""
         return 0 if self.assembly is None else self.assembly.byte_count
 
 
@@ -57,7 +60,7 @@ class Downloads(dict[bytes, Download]):
         """Live view of the complete blocks waiting to be connected, by block hash."""
 
     def begun(self, sealed: SealedHeader) -> Download:
-        """Return the existing download for a header, or a new one that the caller must add to the table."""
+        """Return the download in progress for a block header, or a new one that the caller must add to this mapping."""
         return self.get(sealed.hash) or Download(assembly=BodyAssembly(sealed))
 
     def drop(self, block_hash: bytes) -> None:

@@ -41,14 +41,14 @@ class Equivocation:
     key: bytes
     """The signer's 32-byte public key."""
     number: int
-    """Height of both blocks, or sequence of both statements."""
+    """The height shared by the two conflicting blocks, or the sequence number shared by the two statements."""
     parent: bytes
-    """Hash of both blocks' parent; empty for statements."""
+    """Hash of the parent of the two conflicting blocks. Empty if the conflict is between statements."""
     first: bytes
-    """Hash of the block, or id of the statement, that this node saw first."""
+    """Hash or id of whichever of the two conflicting blocks or statements this node saw first."""
     second: bytes
     at_ms: int
-    """Arrival time of the second block or statement, in Unix milliseconds."""
+    """Arrival time of the later of the two conflicting blocks or statements, in Unix milliseconds."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,11 +64,14 @@ class EquivocationLimits:
     """Memory limits of equivocation detection. Equivocations beyond them go unrecorded."""
 
     keys: int = MAX_EQUIVOCATORS
-    """Most keys for which evidence is kept. The key that equivocated least recently is evicted first."""
+    """Maximum number of keys for which evidence is kept.
+
+    The key that equivocated least recently is evicted first.
+    """
     per_key: int = MAX_EQUIVOCATIONS_PER_KEY
-    """Most equivocations recorded for one key."""
+    """Maximum number of equivocations recorded for one key."""
     seen: int = MAX_STATEMENTS_SEEN
-    """Most statements remembered for comparison. The oldest are evicted first."""
+    """Maximum number of statements remembered for comparison. The oldest are evicted first."""
 
 
 DEFAULT_LIMITS = EquivocationLimits()
@@ -79,7 +82,10 @@ _Position = tuple[EquivocationKind, int, bytes]
 
 @dataclass(frozen=True, slots=True)
 class _SeenStatement:
-    """A remembered statement. `height` is that of its block, or of the next block if it was unconfirmed."""
+    """A statement remembered in order to detect a later one with the same author and sequence number.
+
+    `height` is the height of its block. For an unconfirmed statement, it is the height of the next block.
+    """
 
     id: bytes
     valid_until: int
@@ -147,7 +153,11 @@ class Equivocations:
         return held is not None and self._has_room(statement.author, _position_of(statement))
 
     def on_statement(self, statement: Statement, *, height: int, now_ms: int) -> Equivocation | None:
-        """Remember a verified statement, and return the equivocation it causes, if any. See `is_suspect` for `height`."""
+        """Remember a statement with a valid signature, and return evidence if it conflicts with an earlier one.
+
+        Returns None if there is no new conflict. `height` is that of the statement's block, or of the next
+        block if it is unconfirmed.
+        """
         if self.knows(statement) or statement.header.kind is Kind.CANCEL:
             return None
         held = self._conflict(statement, height)

@@ -14,20 +14,23 @@ UPLOAD_SECONDS: Final = 10.0
 """Age that a block must reach before its images are fetched, so as not to slow the producer's upload."""
 FIRST_PAUSE_SECONDS: Final = 0.5
 SECONDS_PER_FILE: Final = 1e-3
-"""Time allowed for a producer to upload one image.
+"""Seconds allowed for a block's producer to upload one image.
 
-It is also the minimum retry delay per missing file, because a search checks the disk for each, here and on
-the peers.
+This is also the minimum retry delay per missing file, because each search checks the disk for every such
+file, on this node and on its peers.
 """
 PAUSE_SECONDS_MAX: Final = 600.0
 TRIES_MAX: Final = 20
-"""Most consecutive fruitless searches for a block's images. They span about two hours, enough for any upload."""
+"""Maximum number of consecutive searches for a block's images that find nothing.
+
+Together they span about two hours, which is enough for any upload.
+"""
 NEWS_TOGETHER_SECONDS: Final = 1.0
 """New blocks whose searches are due within this time of each other are searched together."""
 NEWEST: Final = 16
 """Number of recent blocks whose missing images are searched for again as soon as a new peer connects."""
 RESTING_MAX: Final = 1_024
-"""Most blocks kept waiting for a retry. Beyond this, the lowest are forgotten."""
+"""Maximum number of blocks waiting for another image search. Beyond this, the oldest blocks are forgotten."""
 
 
 @dataclass(slots=True)
@@ -51,7 +54,11 @@ class FileAgenda:
         """Number of fruitless searches so far for each block being searched now, by height."""
 
     def on_news(self, lowest: int, highest: int, *, age: float, now: float) -> None:
-        """Schedule new blocks for when the highest is `UPLOAD_SECONDS` old. Earlier blocks are due no later."""
+        """Schedule the first image search for the new blocks at heights `lowest` to `highest`.
+
+        The search is due when the highest block, now `age` seconds old, reaches the age `UPLOAD_SECONDS`.
+        Lower blocks that are still waiting become due by then too.
+        """
         due = now + min(max(UPLOAD_SECONDS - age, 0.0), UPLOAD_SECONDS)
         self._new_blocks = [
             (min(due, before), low, min(high, lowest - 1))
@@ -63,7 +70,7 @@ class FileAgenda:
         self._new_blocks.append((due, lowest, highest))
 
     def take_news(self, now: float) -> bool:
-        """Queue the new blocks whose search is now due, and return whether there were any."""
+        """Queue the new blocks whose images are now due to be fetched, and return whether there were any."""
         ready = [item for item in self._new_blocks if item[0] <= now]
         del self._new_blocks[: len(ready)]
         for _, lowest, highest in ready:
@@ -80,7 +87,10 @@ class FileAgenda:
         self._ranges = [*below, (lowest, highest)]
 
     def on_searched(self, height: int, *, got: int, left: int, now: float) -> None:
-        """Record the result of a search, and schedule a retry if files are `left`. Progress resets the backoff."""
+        """Record that a search for a block's images fetched `got` files and that `left` are still missing.
+
+        If any are missing, a retry is scheduled. Its delay doubles with each search that fetches nothing.
+        """
         tries = 0 if got else self._tries.get(height, 0) + 1
         self._tries.pop(height, None)
         if not left or tries > TRIES_MAX:
@@ -121,7 +131,7 @@ class FileAgenda:
         self._retries = {height: rest for height, rest in self._retries.items() if height >= below}
 
     def next_due(self, now: float) -> int | None:
-        """Remove and return the highest block height whose retry is due, if any."""
+        """Remove and return the height of the newest block whose image search is due for a retry, or None."""
         height = max((height for height, rest in self._retries.items() if rest.due <= now), default=None)
         if height is not None:
             self._tries[height] = self._retries.pop(height).tries
@@ -132,12 +142,12 @@ class FileAgenda:
         return self._ranges.pop() if self._ranges else None
 
     def put_back(self, lowest: int, highest: int) -> None:
-        """Return the unsearched part of a range of heights to the queue."""
+        """Queue again the block heights `lowest` to `highest`, whose images have not been searched for yet."""
         if lowest <= highest:
             self._ranges = sorted([*self._ranges, (lowest, highest)])
 
     def seconds_until_next(self, now: float) -> float | None:
-        """Return the time until the next search is due, or None if none is scheduled."""
+        """Return the seconds until the next search for missing images is due, or None if none is scheduled."""
         if self._ranges:
             return 0.0
         times = [*(rest.due for rest in self._retries.values()), *(due for due, _, _ in self._new_blocks)]

@@ -37,7 +37,7 @@ class FetchLimits:
 
     peers_asked: int = FILE_PEERS_ASKED
     requests: int = MAX_FILE_REQUESTS
-    """Most peers with a pending file request at one time."""
+    """Maximum number of peers with a pending file request at one time."""
     first_request: int = 64
     """Number of files in the first request to a peer. Later requests ask for twice as many as it last sent."""
     held_timeout: float = 10.0
@@ -62,7 +62,7 @@ class WantedFiles:
     time_s: int
     """The block's Unix time. Files of older blocks are evicted first."""
     missing: Mapping[int, bytes]
-    """Distinct hashes of the missing files, by image index relative to `start`."""
+    """The distinct hashes of the missing image files, keyed by the image's index in the block minus `start`."""
     private: frozenset[bytes] = frozenset()
     """Hashes of the missing files that belong to private batches and are therefore encrypted."""
     is_single: bool = False
@@ -79,7 +79,10 @@ class Fetched:
     """The result of a finished search for a block's files or a single file: how many arrived and how many are left."""
 
     wanted: WantedFiles
-    """The request for the single file, or the last of the block's lists to finish."""
+    """The files that the finished search was for.
+
+    A block's files may be split over several `WantedFiles`; this is then the one that finished last.
+    """
     got: int
     left: int
 
@@ -142,10 +145,13 @@ class _FetchPeer:
     next_request: int
     request: _Request | None = None
     is_storing: bool = False
-    """Whether the peer's last reply is still being stored. It gets no new request until `on_kept`."""
+    """Whether the files that this peer last sent are still being stored.
+
+    The peer gets no new request until `FileFetch.on_kept` is called.
+    """
     part: _PartialFile | None = None
     seconds: float = 0.0
-    """Response time of the peer's last file request."""
+    """Seconds that the peer took to answer its last file request."""
 
     @property
     def is_late(self) -> bool:
@@ -159,14 +165,14 @@ class FileFetch:
     def __init__(
         self, clocks: Mapping[PeerId, AnswerClock] | None = None, limits: FetchLimits = DEFAULT_LIMITS
     ) -> None:
-        """`clocks` shares each peer's reply timing with block sync and statement relay."""
+        """`clocks` tracks each peer's latest reply, for timeouts. Block sync and statement relay share it."""
         self._clocks = {} if clocks is None else clocks
         self._limits = limits
         self._peers: dict[PeerId, _FetchPeer] = {}
         self._searches: dict[Place, _Search] = {}
         self._turn = 0
         self._ended: dict[int, tuple[int, int]] = {}
-        """Totals (received, missing) of finished lists, by height, for blocks that still have unfinished lists."""
+        """Numbers of files (received, missing) so far, by height, for blocks whose image search is partly finished."""
         self.finished: list[Fetched] = []
         """Results of finished searches. The caller removes them from this list."""
 
@@ -233,7 +239,10 @@ class FileFetch:
         return self._ask(now)
 
     def on_files(self, peer: PeerId, message: Files, now: float) -> tuple[list[Action], Delivery | None]:
-        """Verify received files and return those still wanted. The peer gets its next request at `on_kept`."""
+        """Verify the files that a peer sent, and return the actions to take and the files to store, if any.
+
+        The peer gets no new request until the caller has stored them and called `on_kept`.
+        """
         state = self._peers[peer]
         request, state.request = state.request, None
         if request is None:
@@ -377,7 +386,11 @@ class FileFetch:
             self._record_result(search)
 
     def _record_result(self, search: _Search) -> None:
-        """Record a finished list. A block is reported only after its last list, so that it is retried as a whole."""
+        """Add the result of a finished file search to `finished`.
+
+        If a block's files are split over several searches, their counts are added up and reported after the
+        last one, so that the block is retried as a whole.
+        """
         wanted, left = search.wanted, len(search.missing)
         got = len(wanted.missing) - left
         if not wanted.is_single:

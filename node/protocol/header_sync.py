@@ -28,12 +28,12 @@ ZERO_HASH = bytes(32)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sifted:
-    """The result of screening one `Headers` message: either headers to store or actions to take."""
+    """The outcome of checking the work of received block headers: the headers to store, or else actions to take."""
 
     headers: tuple[SealedHeader, ...] = ()
     """The headers to store, oldest first. Their signatures are not yet verified."""
     is_full: bool = False
-    """Whether the message had the maximum number of headers, so that more may follow."""
+    """Whether the peer's `Headers` message had the maximum number of headers, so that more may follow."""
     actions: tuple[Action, ...] = ()
     """Actions to carry out instead of storing headers, such as punishing the sender."""
 
@@ -49,7 +49,10 @@ class HeaderSync:
         rules: HeaderRules | None,
         equivocations: Equivocations,
     ) -> None:
-        """With `rules=None`, store every header that `chain` accepts, however little work its chain has."""
+        """`rules` configures the check that a header chain has enough work before it is stored.
+
+        With None, every header that `chain` accepts is stored, however little work its chain has.
+        """
         self._equivocations = equivocations
         self._chain = chain
         self._peers = peers
@@ -88,7 +91,11 @@ class HeaderSync:
     # Requests.
 
     def ask(self, peer: PeerId, now: float, after: HeaderNode | None = None) -> Action:
-        """Request the headers that follow the best known header, or that follow `after` if it is on another branch."""
+        """Return the action that asks a peer for the block headers after this node's best known header.
+
+        If the header `after` is not on that header's chain, the request starts there instead. A two-pass
+        download (presync) in progress continues from its own last header.
+        """
         tree, state = self._chain.tree, self._peers[peer]
         start = tree.best_header
         if after is not None and not tree.is_ancestor(after, start):
@@ -122,7 +129,7 @@ class HeaderSync:
         return [], False
 
     def _waited(self, state: SyncPeer) -> float:
-        """Return how long the pending header request was queued behind earlier requests to the same peer."""
+        """Return the seconds that the pending header request was queued behind earlier requests to the same peer."""
         return state.clock.waited(self._asked(state))
 
     def _asked(self, state: SyncPeer) -> float:
@@ -167,7 +174,7 @@ class HeaderSync:
         )
 
     def _stored_parent(self, headers: Sequence[SealedHeader]) -> HeaderNode | None:
-        """Return the stored parent of the first header that is not in the block tree, if any."""
+        """Return the stored parent of the first of `headers` that is not stored yet, or None if there is none."""
         tree = self._chain.tree
         fresh = next((item for item in headers if tree.get(item.hash) is None), None)
         return None if fresh is None else tree.get(fresh.header.previous)

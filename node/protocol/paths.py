@@ -14,7 +14,7 @@ from .sync_peer import ChainPort, SyncLimits, SyncPeer
 
 
 class ChainPath:
-    """The blocks without a body that lead to one target block, lowest first. A cursor skips those that arrive."""
+    """The blocks whose bodies must be downloaded to reach one target block, in order of height."""
 
     def __init__(self, nodes: tuple[HeaderNode, ...]) -> None:
         self._nodes = nodes
@@ -28,12 +28,12 @@ class ChainPath:
                 yield node
 
     def is_longer_than(self, limit: int) -> bool:
-        """Return whether the path extends beyond a download window of `limit` blocks."""
+        """Return whether more than `limit` blocks remain on this chain, counting from the first missing body."""
         self._skip()
         return len(self._nodes) - self._position > limit
 
     def missing(self) -> int:
-        """Return how many bodies are missing."""
+        """Return how many block bodies remain to be downloaded to reach the target block."""
         self._skip()
         return sum(not node.has_body for node in islice(self._nodes, self._position, None))
 
@@ -50,16 +50,16 @@ class ChainPaths:
         self._limits = limits
         self._paths: dict[HeaderNode, ChainPath] = {}
         self._refused: dict[HeaderNode, tuple[int, bool]] = {}
-        """Cache for `is_refused`: the `lowest_fork` at the time, and whether the block's chain forks below it."""
+        """Cached results of `is_refused`, by block: the lowest allowed fork height at the time, and the result."""
 
     def __len__(self) -> int:
         return len(self._paths)
 
     def goal(self, state: SyncPeer) -> HeaderNode | None:
-        """Return the block on a peer's chain that this node should download towards, if any.
+        """Return the block on a peer's chain to download towards, or None if that chain is not worth downloading.
 
-        That is the peer's tip if its chain contains a pending checkpoint, and otherwise a block with more
-        work than the local tip.
+        The block normally needs more work than the local tip. If the peer's chain contains a checkpoint that
+        the active chain lacks, the configured minimum work is enough.
         """
         chain = self._chain
         called = None if chain.call is None else chain.call.node
@@ -84,7 +84,7 @@ class ChainPaths:
         return self._refused[node][1]
 
     def path(self, state: SyncPeer) -> ChainPath | None:
-        """Return the path to a peer's best block, or None if its chain is not worth downloading."""
+        """Return the blocks to download to reach a peer's best block, or None if its chain is not worth downloading."""
         goal = self.goal(state)
         if goal is None:
             return None
@@ -102,7 +102,7 @@ class ChainPaths:
             yield from path.window(self._limits.window_blocks)
 
     def each(self, peers: Iterable[SyncPeer]) -> tuple[ChainPath, ...]:
-        """Return the distinct paths to the best blocks of these peers."""
+        """Return the sequences of blocks to download to reach these peers' best blocks, without duplicates."""
         return tuple({id(path): path for state in peers if (path := self.path(state))}.values())
 
     def can_follow(self, state: SyncPeer) -> bool:

@@ -38,11 +38,14 @@ class PresyncLimits:
     """Memory limits for presyncing one peer's header chain."""
 
     period: int = 128
-    """Number of headers per 1-bit commitment."""
+    """Number of headers for each 1-bit hash (commitment) that is kept to detect a peer swapping its chain."""
     held_back: int = MAX_PRESYNC_HEADERS
-    """Number of headers that the second pass buffers before releasing any: 24 commitments at the default period."""
+    """Number of headers buffered during a chain's second download before any is stored.
+
+    At the default `period`, they cover 24 of the 1-bit hashes that detect a swapped chain.
+    """
     bits: int = MAX_PRESYNC_BITS
-    """Most 1-bit commitments kept for one chain: 128 KiB, which covers 134 million headers."""
+    """Maximum number of 1-bit header hashes kept for one chain: 128 KiB, which covers 134 million headers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,7 +90,7 @@ class Commitments:
     """Salted 1-bit commitments to every `period`-th header, with which presync detects a swapped chain."""
 
     def __init__(self, salt: bytes, period: int) -> None:
-        """Derive from the salt which heights get a commitment, so that peers cannot predict them either."""
+        """Keep a 1-bit hash of every `period`-th header. The secret `salt` hides from peers which heights those are."""
         self._salt = salt
         self._period = period
         self._offset = int.from_bytes(sha256(salt)[:8], "big") % period
@@ -99,21 +102,24 @@ class Commitments:
         return self._count
 
     def is_due(self, height: int) -> bool:
-        """Return whether the header at this height gets a commitment."""
+        """Return whether the header at this height is one of those sampled with a 1-bit hash."""
         return height % self._period == self._offset
 
     def _bit(self, block_hash: bytes) -> int:
         return sha256(self._salt + block_hash)[0] & 1
 
     def keep(self, block_hash: bytes) -> None:
-        """Append the 1-bit commitment to a header."""
+        """Store a salted 1-bit hash of a block hash, to compare when the header chain is downloaded again."""
         if self._count % 8 == 0:
             self._bits.append(0)
         self._bits[-1] |= self._bit(block_hash) << self._count % 8
         self._count += 1
 
     def agrees(self, block_hash: bytes) -> bool:
-        """Return whether a header matches the next stored commitment, and advance past that commitment."""
+        """Return whether a header downloaded again matches the next 1-bit hash from the first download.
+
+        Each call consumes one stored bit.
+        """
         if self._compared == self._count:
             return False
         kept = self._bits[self._compared // 8] >> self._compared % 8 & 1
@@ -134,12 +140,12 @@ class Presync:
         self._rules = rules
         self._commitments = Commitments(rules.salt + start.hash, rules.limits.period)
         self._ancestors: deque[HeaderNode] = deque()
-        """During the first pass, the recent ancestors needed to validate the next header."""
+        """The recent ancestors needed to validate the next header, during the chain's first download."""
         self._buffered: deque[SealedHeader] = deque()
-        """During the second pass, the headers buffered until enough later commitments have matched."""
+        """Headers of the chain's second download, held back until enough later ones have matched the first download."""
         self._last_hash, self._work = start.hash, start.chainwork
         self.height = start.height
-        """Height of the last header processed in the current pass."""
+        """Height of the last header processed in the current (first or second) download of the chain."""
         self.is_second_pass = False
         self._releases_all = False
 
@@ -150,7 +156,7 @@ class Presync:
 
     @property
     def is_done(self) -> bool:
-        """Whether the second pass has reached enough work and released all its headers."""
+        """Whether the chain's second download has reached enough work and all its headers were returned for storage."""
         return self._releases_all and not self._buffered
 
     @property

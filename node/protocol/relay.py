@@ -44,17 +44,20 @@ class RelayLimits:
     """Limits and timeouts of statement relay. Times are in seconds."""
 
     known_per_peer: int = 50_000
-    """Most statement hashes remembered as known to one peer, so that they are not announced to it again."""
+    """Maximum number of statement hashes remembered as known to one peer, to avoid announcing them again."""
     offers_per_peer: int = 20_000
-    """Most statements announced by one peer that may wait to be requested. Further announcements are ignored."""
+    """Maximum number of statements announced by one peer that may wait to be requested.
+
+    Further announcements are ignored.
+    """
     announce_per_peer: int = 50_000
-    """Most statements queued for announcement to one peer. Beyond this, the oldest are dropped."""
+    """Maximum number of statements queued for announcement to one peer. Beyond this, the oldest are dropped."""
     groups_per_peer: int = 4
-    """Most pending requests to one peer, so that a slow peer cannot hold many statements back."""
+    """Maximum number of pending requests to one peer, so that a slow peer cannot delay many statements."""
     request_timeout: float = 15.0
     """Time after which a request goes to another peer, not counting time queued behind earlier requests."""
     request_size: int = 1_000
-    """Most statements in one request."""
+    """Maximum number of statements in one request."""
     stalls_until_drop: int = 4
     """Number of consecutive timeouts after which a peer is disconnected."""
 
@@ -62,7 +65,7 @@ class RelayLimits:
 DEFAULT_LIMITS = RelayLimits()
 
 OVERDUE_GROUPS_MAX: Final = 16
-"""Most timed-out requests remembered per peer, so that late replies can still be accepted."""
+"""Maximum number of timed-out requests remembered per peer, so that late replies are still accepted."""
 
 UNBOUNDED: Final = 2**32
 """The default intake capacity of the mempool, in statements: effectively unlimited."""
@@ -85,7 +88,10 @@ class _RelayPeer:
     offers: OrderedDict[bytes, None] = field(default_factory=OrderedDict)
     """Leaf hashes that this peer announced and that are waiting to be requested."""
     spare: dict[bytes, None] = field(default_factory=dict)
-    """Leaf hashes that this peer announced but that were requested from another peer; it is the fallback."""
+    """Hashes of statements that this peer announced but that were requested from another peer.
+
+    They are requested from this peer if the other one fails to deliver.
+    """
     groups: list[_Request] = field(default_factory=list)
     overdue: deque[_Request] = field(default_factory=partial(deque, maxlen=OVERDUE_GROUPS_MAX))
     """Requests to this peer that timed out. A late reply is still accepted."""
@@ -105,7 +111,10 @@ class ReadStatements:
 
 
 def read_statements(encoded: Iterable[bytes], read: ReadStatements | None = None) -> ReadStatements:
-    """Decode statements and check their payload hashes. Pass `read` to continue an earlier part of the message."""
+    """Decode statements and check their payload hashes, stopping at the first error.
+
+    To decode a message in several calls, pass the previous result as `read`; it is extended and returned.
+    """
     read = read or ReadStatements()
     for item in encoded:
         try:
@@ -221,7 +230,10 @@ class Relay:
         return any(leaf in group.leaves for group in state.overdue) and not self._has_statement(leaf)
 
     def _on_answer(self, peer: PeerId, state: _RelayPeer, leaves: Collection[bytes], now: float) -> None:
-        """Close the requests that a reply answers, and move their undelivered hashes to the front of the queue."""
+        """Close the requests answered by a peer's reply, which delivered the statements with the hashes `leaves`.
+
+        Statements that were requested but not delivered are requested from that peer again first.
+        """
         for group in self._close(state, lambda item: not item.leaves.keys().isdisjoint(leaves), now):
             self._release(peer, group.leaves)
             for leaf in reversed([leaf for leaf in group.leaves if leaf not in leaves]):
@@ -323,7 +335,7 @@ class Relay:
         return now - group.asked - state.clock.waited(group.asked) >= self._limits.request_timeout
 
     def holders(self, leaf: bytes) -> int:
-        """Count the peers that have a statement or to which it has been announced."""
+        """Count the peers that have the statement with Merkle leaf hash `leaf`, or to which it was announced."""
         return sum(leaf in state.known for state in self._peers.values())
 
     def _note_sent(self, state: _RelayPeer, leaf: bytes) -> None:
@@ -337,7 +349,7 @@ class Relay:
             state.known.popitem(last=False)
 
     def _release(self, peer: PeerId, leaves: Iterable[bytes]) -> None:
-        """Unassign these leaf hashes from a peer, so that they can be requested from others that announced them."""
+        """Mark the statements with these hashes as no longer requested from `peer`, so that others can be asked."""
         for leaf in leaves:
             if self._asked.get(leaf) != peer:
                 continue

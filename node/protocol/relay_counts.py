@@ -14,12 +14,12 @@ from ...consensus.block import SEALED_HEADER_BYTES
 
 
 def leaves_bytes(leaves: int) -> int:
-    """Return the size in bytes of this many leaf hashes."""
+    """Return the size in bytes of `leaves` Merkle leaf hashes, each of which identifies a statement."""
     return leaves * HASH_BYTES
 
 
 def announcement_bytes(leaves: int) -> int:
-    """Return the size in bytes of a block announcement with this many leaf hashes."""
+    """Return the size in bytes of a block announcement that lists the hashes of `leaves` statements."""
     return SEALED_HEADER_BYTES + leaves_bytes(leaves)
 
 

@@ -88,7 +88,10 @@ class ServedBodies:
         return Send(peer, body.chunk(message.start, with_leaves=message.with_leaves))
 
     def answer_leaves(self, peer: PeerId, message: GetLeaves) -> Action:
-        """Answer `GetLeaves` with the body's leaf hashes, or with `NotFound` if it is missing or has too many."""
+        """Answer a peer's request for the Merkle leaf hashes of a block's statements.
+
+        The answer is `NotFound` if this node lacks the body, or if there are too many hashes for one message.
+        """
         body = self.get(message.block_hash)
         if body is None or len(body.leaves) > MAX_BODY_LEAVES:
             return Send(peer, NotFound(missing=Missing.LEAVES, hashes=(message.block_hash,)))

@@ -56,7 +56,10 @@ from .sync_progress import Behind, how_far_behind
 from .tip_news import TipNews
 
 UNKNOWN_TO_ANNOUNCERS = frozenset({"bad-prevblk", "unauthorized-producer"})
-"""Rules that depend on chain state, which an honest peer may not have checked before announcing a block."""
+"""Codes of the consensus rules that depend on chain state.
+
+An honest peer may announce a block before it has checked these rules.
+"""
 
 __all__ = ["DEFAULT_LIMITS", "ChainPort", "HeaderRules", "SyncLimits", "Synchronizer"]
 
@@ -145,7 +148,7 @@ class Synchronizer:
         return self.behind().height
 
     def announces_with_leaves(self, peer: PeerId) -> bool:
-        """Return whether this node has asked a peer to announce blocks in high-bandwidth mode."""
+        """Return whether this node has asked a peer to include the statements' hashes in its block announcements."""
         return peer in self._announcers
 
     def best_height(self, peer: PeerId) -> int:
@@ -201,7 +204,10 @@ class Synchronizer:
     def sift_headers(
         self, peer: PeerId, headers: Sequence[SealedHeader], *, now: float, now_ms: int
     ) -> Sifted:
-        """Select the received headers to store. The caller may verify their signatures before `store_headers`."""
+        """Check the proof of work of received headers, and select those whose chain has enough work to store.
+
+        The caller may verify their signatures before it passes them to `store_headers`.
+        """
         return self.headers.sift(peer, headers, now=now, now_ms=now_ms)
 
     def store_headers(
@@ -281,17 +287,27 @@ class Synchronizer:
         return self._bodies.on_body_chunk(peer, message, now)
 
     def on_statements(self, peer: PeerId, statements: Sequence[Statement], now: float) -> list[Action]:
-        """Add received statements to the partial block bodies that lack them. The caller checks payloads."""
+        """Add received statements to the partly downloaded block bodies that lack them.
+
+        The caller must have checked each payload against its hash.
+        """
         return self._bodies.on_statements(peer, statements, now)
 
     def on_not_found(self, peer: PeerId, message: NotFound, now: float) -> list[Action]:
-        """Handle `NotFound`: try another peer for a body, or request a body chunk instead of single statements."""
+        """Handle a peer's reply that it lacks requested data.
+
+        A missing block body is requested from another peer. If single statements are missing, the request is
+        repeated for a consecutive range of the body.
+        """
         return self._bodies.on_not_found(peer, message, now)
 
     # Local events and timers.
 
     def announce(self, block: Block) -> list[Action]:
-        """Announce a block to peers that lack it and have no better one. Its work, signature and body must be valid."""
+        """Announce a block to the peers that neither have it nor have a chain with as much work.
+
+        The caller must have checked the block's proof of work, signature and body.
+        """
         node = self._chain.tree.get(block.hash)
         work = 0 if node is None else node.chainwork
         unaware = [
@@ -353,7 +369,7 @@ class Synchronizer:
         return actions + self._seek_checkpoint(now) + self._bodies.schedule(now)
 
     def _seek_checkpoint(self, now: float) -> list[Action]:
-        """Periodically request headers from all peers while none has shown the branch of a pending checkpoint."""
+        """Periodically ask all peers for headers until one shows the branch of a checkpoint outside the active chain."""
         call = self._chain.call
         if call is None or not call.is_away:
             self._seek_at = 0.0

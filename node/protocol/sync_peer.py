@@ -34,9 +34,9 @@ class Call:
 
     block_hash: bytes
     node: HeaderNode | None
-    """The block's entry in the block tree, or None if its header has not been received."""
+    """The checkpointed block's entry in the block tree, or None if its header has not been received."""
     is_away: bool
-    """Whether reaching the block needs a reorganisation. If False, it extends the active chain."""
+    """Whether reaching the checkpointed block needs a reorganisation. If False, it extends the active chain."""
     is_refused: bool
     """Whether this node refuses to switch to the block's branch despite the checkpoint."""
 
@@ -62,7 +62,10 @@ class ChainPort(Protocol):
         ...
 
     def accept_header(self, sealed: SealedHeader, *, now_ms: int, seal_checked: bool = False) -> HeaderNode:
-        """Check a header and add it to the tree."""
+        """Validate a block header, add it to the tree of known headers, and return its entry there.
+
+        `seal_checked` means that the caller has already verified the producer's signature.
+        """
         ...
 
     def block(self, block_hash: bytes) -> Block | None:
@@ -90,17 +93,23 @@ class SyncLimits:
     ready_bytes: int = 64 * 2**20
     """Limit on the total size of complete blocks waiting to be connected. Above it, downloading pauses."""
     assemblies: int = 512
-    """Most partial bodies at one time. Beyond this, announced blocks are left to the download schedule."""
+    """Maximum number of partly downloaded block bodies at one time.
+
+    Beyond this, a newly announced block waits for the regular block download.
+    """
     minimum_chainwork: int = 0
     """Chains with less work than this are not downloaded."""
     margin_blocks: int = 144
-    """A chain within this many blocks' work of the tip has its headers stored without presync."""
+    """Number of blocks' worth of work by which a chain may trail the tip and still have its headers stored at once.
+
+    The headers of a weaker chain are first checked without being stored (presync).
+    """
     headers_ahead: int = MAX_HEADERS_AHEAD
-    """How far a peer's headers may run ahead of the tip before header requests wait for bodies to catch up."""
+    """Number of blocks by which a peer's headers may exceed the tip before header requests pause for the bodies."""
     announcers: int = MAX_ANNOUNCERS
     """Number of peers asked to announce blocks in high-bandwidth mode."""
     announcer_swap: float = 10.0
-    """Minimum time between two replacements of a high-bandwidth peer."""
+    """Minimum seconds between two changes of the peers that announce blocks in high-bandwidth mode (BIP 152)."""
     headers_timeout: float = 20.0
     body_timeout: float = 20.0
     """Initial time that a peer may stay silent while a body request is pending.
@@ -108,7 +117,11 @@ class SyncLimits:
     It doubles with each timeout, up to `body_timeout_max`, and halves with each chunk received.
     """
     body_timeout_max: float = 120.0
-    """Upper bound of `body_timeout`, and the time allowed for one whole body, excluding time queued."""
+    """Upper bound in seconds of `body_timeout`, which doubles after each timeout.
+
+    It is also the time allowed for a whole block body of ordinary size, not counting time queued behind other
+    requests.
+    """
     body_bytes_per_second: int = 32 * 2**10
     """Minimum download rate, which extends the time allowed for very large bodies."""
     window_timeout: float = 2.0
@@ -118,15 +131,15 @@ class SyncLimits:
     """
     window_timeout_max: float = 64.0
     future_retry: float = 30.0
-    """Delay before headers that had future timestamps are requested again."""
+    """Seconds to wait before requesting again the headers whose timestamps were in the future."""
     seek_again: float = 10.0
     """Interval between header requests for a checkpointed branch that no peer has shown yet."""
     overdue: int = 64
-    """Most timed-out chunk requests remembered per peer, so that late replies are recognised."""
+    """Maximum number of timed-out body requests remembered per peer, so that late replies are recognised."""
     status_seconds: float = 10.0
     """Minimum interval between the `Status` messages that report a new tip to peers."""
     announce_known: int = 512
-    """Most block hashes remembered as known to one peer, so that they are not announced back to it."""
+    """Maximum number of block hashes remembered as known to one peer, to avoid announcing them back."""
     stalls_until_drop: int = 3
     """Number of timeouts, with no complete body in between, after which a peer is disconnected."""
 
@@ -145,11 +158,14 @@ class Ask:
     deadline: float
     """Monotonic time at which the request expires if the peer sends no reply of any kind."""
     since: float
-    """Time of the first request to this peer for this body, moved forward by any time spent queued."""
+    """Monotonic time of the first request to this peer for this block body.
+
+    It is moved forward by any time spent queued behind other requests.
+    """
     start: int | None
-    """Index of the requested chunk's first statement, or None if the request is not for a chunk."""
+    """Index in the block body of the first requested statement, or None if no consecutive range was requested."""
     is_leaves: bool = False
-    """Whether the request is for the list of leaf hashes only."""
+    """Whether only the Merkle leaf hashes of the block's statements were requested, not the statements."""
     asked: float = 0.0
     """Monotonic time at which this request was sent."""
     leaves: frozenset[bytes] = frozenset()
@@ -160,7 +176,11 @@ class Ask:
     def is_late(
         self, now: float, limits: SyncLimits, clock: AnswerClock | None = None, size_bytes: int = 0
     ) -> bool:
-        """Return whether the peer's oldest request has timed out, through silence or a too slow download."""
+        """Return whether this request for a block body of `size_bytes` has timed out.
+
+        That is so if the peer has been silent for too long, or if the whole body is taking too long. Call
+        this only on the peer's oldest pending request.
+        """
         clock = clock or AnswerClock()
         return self.is_silent(now, clock) or self.own_seconds(now, clock) >= limits.body_seconds(size_bytes)
 
@@ -169,7 +189,10 @@ class Ask:
         return now - max(self.asked, clock.heard) >= self.deadline - self.asked
 
     def own_seconds(self, now: float, clock: AnswerClock) -> float:
-        """Return how long the peer has spent on this body, excluding time queued. Valid for its oldest request."""
+        """Return the seconds that the peer has spent on this block body, excluding time queued behind other requests.
+
+        Call this only on the peer's oldest pending request.
+        """
         return now - self.since - clock.waited(self.asked)
 
 
@@ -251,7 +274,11 @@ class SyncPeer:
         return times > 0
 
     def note_best(self, node: HeaderNode, limit: int, *, vouched: bool = False) -> None:
-        """Record that the peer has this block. `vouched` means that it claimed the block for its active chain."""
+        """Record that the peer has the block `node`, which becomes its best block if it has the most work.
+
+        `vouched` means that the peer claimed the block as part of its active chain. `limit` is the maximum
+        number of block hashes remembered for the peer.
+        """
         if self.best is None or node.chainwork > self.best.chainwork or self.best.invalid:
             self.best = node
             self.lacks.clear()
@@ -277,7 +304,10 @@ def blame(peer: PeerId, error: ConsensusError) -> Action:
 
 
 def is_ancestor(node: HeaderNode, of: HeaderNode) -> bool:
-    """Return whether `node` is `of` or an ancestor of it. `BlockTree.is_ancestor` is faster on the active chain."""
+    """Return whether the block `node` is the block `of` or one of its ancestors.
+
+    For blocks on the active chain, `BlockTree.is_ancestor` is faster.
+    """
     item: HeaderNode | None = of
     while item is not None and item.height > node.height:
         item = item.parent

@@ -27,7 +27,7 @@ class Behind:
     bodies: int
     """Number of block bodies of the best chain that remain to be downloaded."""
     checked_height: int
-    """Height reached by the first or second pass of header presync, or 0 if no presync is running."""
+    """Height reached in checking a low-work header chain before storing it (presync), or 0 if none is checked."""
 
     @property
     def progress(self) -> float:
@@ -69,13 +69,16 @@ class BlockRate:
         self._counted.append((now, blocks))
 
     def per_second(self, now: float) -> float:
-        """Return the blocks connected per second within the window, or 0 if there were none."""
+        """Return the blocks connected per second over the last `window_seconds`, or 0 if there were none."""
         self._forget(now)
         seconds = min(self._window_seconds, now - self._began)
         return sum(blocks for _, blocks in self._counted) / seconds if seconds > 0 else 0.0
 
     def eta_seconds(self, blocks: int, now: float) -> float | None:
-        """Return the estimated time to connect this many blocks, or None if there are none or the rate is 0."""
+        """Return the estimated seconds needed to connect `blocks` more blocks at the recent rate.
+
+        Returns None if `blocks` or that rate is 0.
+        """
         rate = self.per_second(now)
         return blocks / rate if blocks and rate else None
 

@@ -25,7 +25,11 @@ class WindowStall:
         ready: Container[bytes],
         limits: SyncLimits,
     ) -> None:
-        """`asked` maps block hashes to the responsible peer; `ready` has the blocks waiting to be connected."""
+        """Watch the block download for a peer that holds it up.
+
+        `asked` maps each requested block's hash to the peer that was asked. `ready` contains the hashes of
+        downloaded blocks that are waiting to be connected.
+        """
         self._peers = peers
         self._paths = paths
         self._asked = asked
@@ -54,7 +58,10 @@ class WindowStall:
         return None
 
     def _lowest(self, path: ChainPath) -> bytes | None:
-        """Return the hash of the lowest pending block, if every missing body in the window has been requested."""
+        """Return the hash of the lowest block still being downloaded in the download window of `path`.
+
+        Returns None if there is none, or if some missing body in that window has not been requested yet.
+        """
         missing = (node.hash for node in path.window(self._limits.window_blocks))
         under_way = [block_hash for block_hash in missing if block_hash not in self._ready]
         return under_way[0] if under_way and all(item in self._asked for item in under_way) else None

@@ -58,7 +58,10 @@ class AdminAccess:
 
 
 def token_required(code: str, what: str, given: str) -> ApiProblem:
-    """Return the 401 error for a request whose token is missing or invalid."""
+    """Return the 401 error with error code `code` for a request whose token is missing or invalid.
+
+    `what` names the required token and its file in the message. `given` is empty if the client sent no token.
+    """
     return ApiProblem(
         401,
         code,

@@ -64,7 +64,7 @@ class Tokens:
     """The named API tokens stored in a folder. Without a folder, there are none."""
 
     def __init__(self, folder: Path | None = None) -> None:
-        """`folder` need not exist yet."""
+        """Keep named API tokens in `folder`, which need not exist yet. With None, there are no named tokens."""
         self._folder = folder
         self._seen_ns = 0
         self._known: dict[bytes, NamedToken] = {}

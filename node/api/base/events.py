@@ -29,10 +29,13 @@ __all__ = [
 ]
 
 QUEUED_EVENTS_MAX: Final = 256
-"""Most events queued for one subscriber. A subscriber that falls further behind is disconnected."""
+"""Maximum number of events queued for one subscriber.
+
+A subscriber that falls further behind is disconnected.
+"""
 
 LISTENERS_MAX: Final = 128
-"""Most event subscribers at one time."""
+"""Maximum number of event subscribers at one time."""
 
 
 class TooManyListeners(Exception):
@@ -58,10 +61,10 @@ class ReceiptChanged:
 
     id: bytes
     receipt: str
-    """The statement's new receipt level: `queued`, `relayed`, `sealed`, `confirmed` or `refused`."""
+    """How far the statement has got: `queued`, `relayed`, `sealed` (mined), `confirmed` or `refused`."""
     height: int | None = None
     code: str | None = None
-    """Code of the rule for which the statement was dropped, if it was."""
+    """The error code that says why the statement was dropped, or None if it was not dropped."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

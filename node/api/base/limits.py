@@ -22,45 +22,48 @@ STAGES_PER_PAGE_MAX: Final = 100
 IMAGES_PER_PAGE: Final = 100
 IMAGES_PER_PAGE_MAX: Final = 1_000
 HASHES_LOOKED_UP_MAX: Final = 1_000
-"""Most hashes in one `POST /v1/look-ups` request."""
+"""Maximum number of hashes in one `POST /v1/look-ups` request."""
 
 GRANTS_MAX: Final = 1_000
-"""Most viewer grants listed for one batch. The newest are kept."""
+"""Maximum number of viewer grants (shared decryption keys) listed for one private batch. The newest are listed."""
 
 CLAIMS_MAX: Final = 100
-"""Most registrations listed for one image, oldest first."""
+"""Maximum number of registrations listed for one image, oldest first."""
 
 WATERMARKED_BATCHES_MAX: Final = 32
-"""Most batches searched for one watermark code. More than one matches only by accident or by an attack."""
+"""Maximum number of batches searched for one watermark code.
+
+More than one matches only by accident or by an attack.
+"""
 
 TRAIL_STEPS_MAX: Final = 64
-"""Most statements followed when tracing an image's provenance."""
+"""Maximum number of statements followed when tracing an image's provenance."""
 
 LOOKS_FOUND_DEFAULT: Final = 5
 LOOKS_FOUND_MAX: Final = 50
 LOOK_BITS: Final = 256
 LOOKS_ASKED_MAX: Final = 32
-"""Most perceptual hashes in one search: enough for the query transforms of one image."""
+"""Maximum number of perceptual hashes in one search: enough for an image's mirrored, rotated and trimmed forms."""
 LOOKS_SCANNED_MAX: Final = 2_000_000
 """Unused and kept for compatibility. Release a9bab1c scanned at most this many perceptual hashes."""
 
 MATCHES_DEFAULT: Final = 10
 MATCHES_MAX: Final = 50
-"""Most manifests listed in the response to a C2PA soft binding query."""
+"""Maximum number of manifests listed in the response to a C2PA soft binding query."""
 SOFT_BINDING_CHARACTERS_MAX: Final = 4_096
 """Longest base64 value accepted in a C2PA soft binding query."""
 FINGERPRINT_DISTANCE: Final = 32
-"""Most differing bits, out of 256, for two ISCC fingerprints to count as copies of one image.
+"""Maximum number of differing bits, out of 256, for two ISCC fingerprints to count as copies of one image.
 
-Among the 4,498,500 pairs of 3,000 different faces from one generator, the nearest pair differed in 50.
+Among the 4,498,500 pairs of 3,000 different faces from one generator, the nearest pair differed in 50 bits.
 """
 MANIFESTS_PER_STEP: Final = 1_024
-"""Most new image files scanned for C2PA manifests in one indexing step."""
+"""Maximum number of new image files scanned for C2PA manifests in one indexing step."""
 MANIFESTS_SECONDS: Final = 10.0
 """Longest time that a request waits for new image files to be scanned for C2PA manifests."""
 
 UPLOADS_AT_ONCE: Final = 2
-"""Most uploaded images that are decoded and examined at one time."""
+"""Maximum number of uploaded images that are decoded and examined at one time."""
 UPLOAD_BYTES_HELD_MAX: Final = 128 << 20
 """Limit on the total size of uploaded images that are being examined or waiting to be."""
 UPLOAD_WAIT_SECONDS: Final = 30.0
@@ -78,19 +81,19 @@ ENDORSED_BLOCKS_MAX: Final = 200
 BATCHES_BY_ROOT_MAX: Final = 100
 
 BLOCK_COUNTS_KEPT: Final = 4_096
-"""Most blocks whose statement, image and byte counts are cached, so that listings need not decode bodies."""
+"""Maximum number of blocks whose statement, image and byte counts are cached for block listings."""
 
 REQUESTS_MAX: Final = 256
-"""Most requests handled at one time, excluding event streams. Further requests get 503."""
+"""Maximum number of requests handled at one time, excluding event streams. Further requests get 503."""
 
 CONNECTIONS_MAX: Final = 1_024
 """Default limit on open HTTP connections, used when it is not derived from the file descriptor limit."""
 
 STATEMENTS_PER_REQUEST_MAX: Final = 256
-"""Most statements in one `application/x-facechain-statements` request body."""
+"""Maximum number of statements in one `application/x-facechain-statements` request body."""
 
 REGISTRATIONS_MAX: Final = 4
-"""Most `POST /v1/images` requests handled at one time, since decoding their images is CPU-intensive."""
+"""Maximum number of concurrent `POST /v1/images` requests, whose image decoding is CPU-intensive."""
 
 CONFIRMATIONS_AWAITED_MAX: Final = 100
 RECEIPT_WAIT_SECONDS: Final = 30.0
@@ -100,7 +103,10 @@ OBJECT_BYTES_MAX: Final = MAX_HTTP_BODY_BYTES
 """Size limit of one uploaded image, unless `max_image_mib` is set."""
 
 OBJECTS_PER_REQUEST_MAX: Final = 16_384
-"""Most images in one `POST /v1/objects` request. The usual limit on the body's size also applies."""
+"""Maximum number of images in one `POST /v1/objects` request.
+
+The usual limit on the body's size also applies.
+"""
 
 OBJECT_QUOTA_BYTES: Final = UPLOADED_IMAGES_MIB << 20
 """Limit on the total size of uploaded images, unless `uploaded_images_mib` is set."""
@@ -112,10 +118,13 @@ OBJECT_WARNING_SHARE: Final = 0.8
 """Fraction of the space for uploads at which the operator is warned that it is running out."""
 
 TRANSFER_THREADS: Final = 8
-"""Number of threads for storing and fetching image files. They are separate because a bucket may be slow."""
+"""Number of threads for storing and fetching image files.
+
+They are separate from the threads that read the chain, because an S3 bucket may be slow.
+"""
 
 BUCKET_WRITES_AT_ONCE: Final = 8
-"""Most files from one request that are written to an S3 bucket in parallel."""
+"""Maximum number of files from one request that are written to an S3 bucket in parallel."""
 
 READ_BODY_SECONDS: Final = 30.0
 """Time allowed for the whole body of a request to arrive."""

@@ -39,12 +39,18 @@ NAME_BYTES: Final = 16
 UNIT_AT: Final = HASH_BYTES + NAME_BYTES
 BODY_AT: Final = UNIT_AT + UNIT_HEAD_BYTES
 ROW_BYTES: Final = BODY_AT + BODY_BYTES
-"""Size of an index row: file hash, truncated hash of the manifest label, and one ISCC unit. Absent parts are 0."""
+"""Size of an index row: a file hash, a truncated hash of the manifest label, and one ISCC fingerprint.
+
+A missing label or fingerprint is stored as zero bytes.
+"""
 UNITS_MAX: Final = 8
-"""Most ISCC units indexed for one manifest. Each unit takes one row."""
+"""Maximum number of ISCC units (fingerprints) indexed for one C2PA manifest. Each takes one index row."""
 
 SETTLED_NS: Final = 2 * 10**9
-"""A folder modified more recently than this is rescanned, since it can change again without a new mtime."""
+"""Age in nanoseconds below which a folder's modification time is not trusted, so that the folder is rescanned.
+
+Such a folder could change again without getting a new modification time.
+"""
 
 
 class ManifestIndex:
@@ -55,7 +61,7 @@ class ManifestIndex:
         self._root = root
         self._remote = remote
         self._seen_remote: dict[int, int] = {}
-        """The `BucketIndex.changes` counter at the last scan of each part of the bucket, by first byte of the hash."""
+        """The S3 bucket's `BucketIndex.changes` counter when its images were last scanned, by first byte of file hash."""
         self._lock = threading.Lock()
         self._rows: NDArray[np.uint8] | None = None
         self._seen: dict[str, int] = {}
@@ -107,7 +113,11 @@ class ManifestIndex:
         return list(dict.fromkeys(row[:HASH_BYTES].tobytes() for row in rows[is_named]))
 
     def alike(self, code: bytes, *, max_distance: int, header: bytes = IMAGE_CODE) -> list[tuple[int, bytes]]:
-        """Return (distance in bits, file hash) for ISCC units of type `header` that are near `code`, nearest first."""
+        """Return the images whose ISCC fingerprint differs from `code` in at most `max_distance` bits.
+
+        Each result is (differing bits, file hash), fewest first. `header` selects the type of ISCC unit to
+        compare.
+        """
         import numpy as np  # noqa: PLC0415 - slow to import, and rarely needed
 
         rows = self._table()

@@ -53,7 +53,7 @@ class MarkedFile(Protocol):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Warnings for the caller, one sentence for each part of the original that marking could not preserve."""
+        """Warnings for the caller: one sentence for each thing in the original file that was lost in marking it."""
 
 
 class MarkingPort(Protocol):

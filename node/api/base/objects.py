@@ -88,7 +88,10 @@ class ObjectFolder:
         self._writing_bytes = 0
         self._is_warned = self._is_refusing = False
         self.promises = 0
-        """Counts the responses that may have confirmed an upload as stored. `remove` aborts if it has changed."""
+        """Counts the calls whose result may have told a client that an upload is already stored.
+
+        `remove` deletes nothing if this count has changed since its caller read it.
+        """
 
     @classmethod
     def open(
@@ -140,7 +143,10 @@ class ObjectFolder:
         return self.holds(digest) and digest not in self._hidden
 
     def holds(self, digest: bytes) -> bool:
-        """Return whether a file is stored and not hidden by the operator. Withdrawn uploads count, though unserved."""
+        """Return whether an image file is stored and not hidden by the operator.
+
+        An upload that its author has withdrawn still counts, although it is not served.
+        """
         is_here = digest in self.files or (self._fetched is not None and digest in self._fetched)
         return is_here and not self._hidden.is_hidden_by_operator(digest)
 
@@ -155,7 +161,11 @@ class ObjectFolder:
         return self.files.written_before(time_s, first=first)
 
     def remove(self, digests: Collection[bytes], *, promises: int) -> int:
-        """Delete uploads and return their number, or delete nothing if `promises` is no longer the current count."""
+        """Delete the uploaded files with these hashes, and return how many were deleted.
+
+        `promises` is the value of `self.promises` when the caller chose the files. If that has changed, a
+        client may have been told that one of them is stored, and nothing is deleted.
+        """
         with self._lock:
             if promises != self.promises:
                 return 0
@@ -188,7 +198,7 @@ class ObjectFolder:
         return self.keep(digest, data)
 
     def keep(self, digest: bytes, data: bytes) -> bool:
-        """Store a plain or encrypted image whose hash the caller has already verified; see :meth:`put`."""
+        """Store a plain or encrypted image whose hash the caller has verified. Return False if it was already stored."""
         is_new = self._keep(digest, data)
         self._warn()
         return is_new
@@ -212,7 +222,7 @@ class ObjectFolder:
         return True
 
     def keep_all(self, files: Sequence[tuple[bytes, bytes]]) -> int:
-        """Store `(hash, bytes)` pairs and return how many were new. The first failure is raised."""
+        """Store image files, given as `(hash, bytes)`, and return how many were new. The first failure is raised."""
         if self.files.remote is None:
             kept = sum(self._keep(*file) for file in files)
             self._warn()  # only once, because it queries the disk

@@ -53,7 +53,7 @@ class PeerInfo:
     bytes_sent: int = 0
     ping_ms: float | None = None
     announces_with_leaves: bool = False
-    """Whether this node asked the peer to announce blocks in high-bandwidth mode, with their leaf hashes."""
+    """Whether this node asked the peer to include the statements' hashes in its block announcements."""
     pruned_below: int = 0
     """Height below which the peer says that it has pruned block bodies."""
 
@@ -151,7 +151,10 @@ class NodePort(Protocol):
         ...
 
     def holders(self, leaf: bytes) -> int:
-        """Return how many peers are known to have a mempool statement. Above 0, its receipt level is `relayed`."""
+        """Return how many peers are known to have the mempool statement with Merkle leaf hash `leaf`.
+
+        If there is at least one, the API reports the statement as `relayed`.
+        """
         ...
 
     async def submit(self, statements: Sequence[Statement]) -> Sequence[Submission]:

@@ -38,7 +38,10 @@ def search_of(node: NodePort) -> Search:
 
 
 def search_in(snapshot: Snapshot, search: Search | None) -> Search | None:
-    """Return `search` with its height and time replaced by those of the snapshot's tip."""
+    """Return `search`, the node's state reported with a "not found", updated to a snapshot's tip height and time.
+
+    Returns None if `search` is None.
+    """
     return (
         None
         if search is None
@@ -47,7 +50,10 @@ def search_in(snapshot: Snapshot, search: Search | None) -> Search | None:
 
 
 def judge_missing(snapshot: Snapshot, search: Search | None) -> Judgement:
-    """Return the result for an image that is not on the chain: not found, or inconclusive on this node."""
+    """Return the verdict for an image that is not on the chain: "not found" or "inconclusive".
+
+    `search` describes this node's state, such as its height and peers, which decides between the two.
+    """
     return judge((), Subject(), Own(), search=search_in(snapshot, search))
 
 

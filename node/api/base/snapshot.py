@@ -66,7 +66,7 @@ class CountsCache:
 
 
 class TakesTime(Exception):
-    """A query on the fast read path needs slow work, and must be repeated in a reader thread."""
+    """Raised when a chain query that was run as a quick lookup needs slow work. Repeat it in a reader thread."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,10 +83,10 @@ class Snapshot:
     hashes: HashIndex = field(default_factory=HashIndex)
     files: FileStates = field(default_factory=FileStates)
     is_quick: bool = False
-    """Whether this snapshot serves the fast read path, where a query may read only a few rows."""
+    """Whether this snapshot is for quick lookups, which may run on the event loop and so may read only a few rows."""
 
     def take_time(self) -> None:
-        """Declare that slow work follows. On the fast read path, this raises `TakesTime`."""
+        """Declare that slow work follows. Raises `TakesTime` if this snapshot is meant only for quick lookups."""
         if self.is_quick:
             raise TakesTime
 
@@ -145,7 +145,11 @@ class SnapshotReader:
             raise RowDamaged("a row of the store", error.diagnostics()) from error
 
     async def look(self, compute: Callable[[Snapshot], T]) -> T | None:
-        """Like `view`, but on the fast, batched read path. Return None if `compute` calls `Snapshot.take_time`."""
+        """Call `compute` with a chain snapshot as a quick lookup, batched with others, and return its result.
+
+        Returns None if `compute` needs slow work (see `Snapshot.take_time`). The caller should then use
+        `view`.
+        """
         if self._chain.tree.tip is not self._tip:
             self._tip = self._chain.tree.tip
             self._fast_reads.expect_slow()  # the first read after a block may have to build an index filter
@@ -159,7 +163,10 @@ class SnapshotReader:
         return await asyncio.get_running_loop().run_in_executor(self._executor, work)
 
     async def transfer(self, work: Callable[[], T]) -> T:
-        """Store or fetch image files in a separate thread pool, so that a slow bucket does not delay chain reads."""
+        """Run `work`, which stores or fetches image files, and return its result.
+
+        It runs in a separate thread pool, so that a slow S3 bucket does not delay chain reads.
+        """
         return await asyncio.get_running_loop().run_in_executor(self._transfers, work)
 
     def _compute(self, compute: Callable[[Snapshot], T]) -> T:

@@ -36,7 +36,10 @@ class Uploads:
 
     @asynccontextmanager
     async def turn(self, data: bytes) -> AsyncIterator[None]:
-        """Hold a decoding slot for this image file. Release its pixels before leaving the block, and do not nest."""
+        """Wait until the image file `data` may be decoded, and occupy a decoding slot during the `async with` block.
+
+        Drop all references to the decoded pixels before leaving the block. Do not nest calls.
+        """
         async with self.alone_if_large(data), self._taking(self._turns):
             yield
 
@@ -51,7 +54,10 @@ class Uploads:
 
     @asynccontextmanager
     async def alone_if_large(self, data: bytes) -> AsyncIterator[None]:
-        """Allow only one large image at a time, without taking a slot. For callers that limit their own threads."""
+        """If `data` is a large image, wait until no other large image is being decoded, and exclude others meanwhile.
+
+        This takes no decoding slot. It is for callers that limit their own threads.
+        """
         if self._held_bytes + len(data) > self._held_bytes_max:
             raise _busy(f"the queue is limited to {self._held_bytes_max} bytes")
         self._held_bytes += len(data)

@@ -58,7 +58,11 @@ class Acceptance:
         return self.snapshot.files.status(self.snapshot.chain, digest, choices)
 
     def check(self, digest: bytes, *, is_encrypted: bool) -> None:
-        """Raise `ApiProblem` unless the file is published and plain, or is in a private batch and encrypted."""
+        """Raise `ApiProblem` unless the file with hash `digest` may be uploaded.
+
+        An unencrypted file must have been published by its author. An encrypted file must belong to a private
+        batch.
+        """
         status = self.status(digest)
         state = None if status is None else status.state
         if state in {FileState.ERASED, FileState.WITHDRAWN}:
@@ -73,7 +77,11 @@ class Acceptance:
             raise not_public(digest)
 
     def takes_reference(self, digest: bytes, author: bytes) -> bool:
-        """Return whether `author` may upload this file's reference copy. A false one would confirm false matches."""
+        """Return whether `author` may upload the small copy used to confirm visual matches with the file `digest`.
+
+        Only the file's first registrant may, because a false copy would confirm false matches. Nobody may for
+        an erased file.
+        """
         status = self.status(digest)
         return status is not None and status.author == author and status.state is not FileState.ERASED
 

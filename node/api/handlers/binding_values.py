@@ -29,7 +29,10 @@ def check_algorithm(name: object) -> None:
 
 
 def read_iscc(value: object) -> tuple[bytes, ...]:
-    """Decode a base64 ISCC value, and return its distinct searchable units, including their headers."""
+    """Decode a base64 ISCC code, and return the distinct fingerprints (units) in it that the node can search for.
+
+    Each includes its ISCC header.
+    """
     units = read_units(_decode(value))
     if not units:
         raise bad_request("value", expected="ISCC units of 256 bits, in base64", got=str(value)[:80])
@@ -37,7 +40,7 @@ def read_iscc(value: object) -> tuple[bytes, ...]:
 
 
 def read_fingerprints(value: object) -> tuple[bytes, ...]:
-    """Decode a base64 ISCC value, and return the bodies of its Image-Code units."""
+    """Decode a base64 ISCC code, and return its Image-Code fingerprints without their ISCC headers."""
     return read_image_codes(b"".join(read_iscc(value)))
 
 

@@ -93,12 +93,15 @@ class ApiConfig:
     images: ImageFolders | None = None
     """The image folders shared with peers, so that fetched images are served like uploaded ones."""
     links: Path | None = None
-    """File that caches the checkpoint chain for proof files. If None, the chain is rebuilt after each start."""
+    """File that caches the signed administrator checkpoints that go into proof files.
+
+    If None, they are collected from the chain again after each start.
+    """
     idle_seconds: float = IDLE_SECONDS
     read_body_seconds: float = READ_BODY_SECONDS
     requests_max: int = REQUESTS_MAX
     connections_max: int = CONNECTIONS_MAX
-    """Most open HTTP connections. Beyond this, a new connection replaces an idle one."""
+    """Maximum number of open HTTP connections. Beyond this, a new connection replaces an idle one."""
 
 
 @dataclass(slots=True)
@@ -148,7 +151,7 @@ class ApiContext:
 
     @property
     def references(self) -> References | None:
-        """The node's small copies of unpublished images."""
+        """The store of small copies of unpublished images, used to confirm visual matches, or None if there is none."""
         return None if self.config.images is None else self.config.images.references
 
     def pooled(self, statement_id: bytes) -> Pooled:

@@ -38,7 +38,7 @@ class Upload:
 
     file_hash: bytes
     pixel_hash: bytes | None
-    """None when the file cannot be registered as it is."""
+    """The hash of the image's pixels, or None if the file cannot be registered as it is."""
     look: bytes | None
     """The image's perceptual hash; None if the file was not decoded."""
     readings: tuple[Reading, ...] = ()
@@ -46,7 +46,7 @@ class Upload:
     width: int = 0
     height: int = 0
     rejected: str = ""
-    """Why the file has no pixel hash."""
+    """Why the uploaded file cannot be registered and so has no pixel hash. Empty if it has one."""
     preview: str = ""
     """A thumbnail of the image, as a data URL."""
 
@@ -66,7 +66,7 @@ class Upload:
 
     @classmethod
     def undecoded(cls, data: bytes, why: str) -> Self:
-        """Describe a file that was not decoded."""
+        """Describe an uploaded file that was not decoded as an image, for the reason `why`."""
         return cls(file_hash=file_hash(data), pixel_hash=None, look=None, rejected=why)
 
 
@@ -112,7 +112,10 @@ async def check_upload(
 
 
 def judge_hashes(snapshot: Snapshot, subject: Subject, asked: Search | None) -> Judgement:
-    """Audit the registrations of the subject's pixel hash or, if there are none, of its file hash."""
+    """Return the audit verdict for an image, from the registrations of its pixel hash.
+
+    If the pixel hash is not registered, those of its file hash are used.
+    """
     chain, search = snapshot.chain, search_in(snapshot, asked)
     places = (
         () if subject.pixel_hash is None else chain.claims_of_pixels(subject.pixel_hash, limit=CLAIMS_MAX)

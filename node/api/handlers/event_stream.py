@@ -56,7 +56,10 @@ def encode_event(event: Event) -> bytes:
 
 
 async def get_events(request: web.Request) -> web.StreamResponse:
-    """Handle `GET /v1/events`: stream events until either side closes. `?statement=ID` omits other receipts."""
+    """Handle `GET /v1/events`: stream the node's events until the client or the node closes the connection.
+
+    With `?statement=ID`, receipt events are sent only for that statement.
+    """
     context = context_of(request)
     text = request.query.get("statement")
     wanted = None if text is None else read_hash(text, "statement")

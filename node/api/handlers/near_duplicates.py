@@ -22,7 +22,11 @@ from .context import ApiContext
 async def search_near_duplicates(
     context: ApiContext, pixels: Pixels, readings: Sequence[Reading]
 ) -> VisualSearch:
-    """Find candidates by the perceptual hashes of an image's query transforms, and compare their pixels with it."""
+    """Search for registered images of which an uploaded image may be an edited copy.
+
+    Candidates are found by the perceptual hashes of the upload's mirrored, rotated and trimmed forms. Their
+    pixels are then compared with the upload's.
+    """
     if not readings:
         return VisualSearch()
     nominated, scanned = await context.reader.view(lambda snapshot: _nominate(snapshot, readings))
@@ -39,7 +43,10 @@ async def search_near_duplicates(
 async def compare_registered(
     context: ApiContext, pixels: Pixels, *, file_hash: bytes, pixel_hash: bytes
 ) -> Comparison | None:
-    """Compare pixels with a registered image's file, or else its reference copy. None if neither is usable."""
+    """Compare `pixels` with a registered image, or return None if this node has no usable copy of it.
+
+    The registered file is used if possible, and otherwise the small reference copy that its author uploaded.
+    """
 
     def work() -> Comparison | None:
         data = None if context.objects is None else context.objects.get(file_hash)
@@ -52,7 +59,10 @@ async def compare_registered(
 
 
 def _nominate(snapshot: Snapshot, readings: Sequence[Reading]) -> tuple[list[Candidate], int]:
-    """Return the candidates with the nearest perceptual hashes, except pruned ones, and the number searched."""
+    """Return the registered images whose perceptual hashes differ from `readings` in the fewest bits.
+
+    Images in pruned blocks are skipped. The second result is the number of hashes searched.
+    """
     wanted = [Wanted(look=item.look, max_distance=item.match_distance) for item in readings]
     nearest, scanned, _ = near_looks(snapshot, wanted, limit=NOMINATED_MAX)
     candidates = []

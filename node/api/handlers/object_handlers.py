@@ -73,7 +73,10 @@ async def post_objects(request: web.Request) -> web.Response:
 def _accept(
     acceptance: Acceptance, files: Sequence[bytes]
 ) -> tuple[list[tuple[bytes, bytes]], ApiProblem | None]:
-    """Return `(hash, bytes)` for each file before the first rejected one, and the error for that one, if any."""
+    """Check uploaded files in order, stopping at the first that is rejected.
+
+    Returns the accepted files as `(hash, bytes)`, and the error for the rejected file or None.
+    """
     accepted: list[tuple[bytes, bytes]] = []
     for data in files:
         digest = sha256(data)

@@ -19,13 +19,16 @@ from .context import context_of
 
 HEADERS_PROVEN: Final = 500
 HEADERS_PROVEN_MAX: Final = 5_000
-"""Most proven headers in one response, about 2 MiB."""
+"""Maximum number of block headers, each with proof of its signer's role, in one response: about 2 MiB."""
 
 HASHES_PROVEN_MAX: Final = 64
-"""Most image hashes in one `POST /v1/evidence` request."""
+"""Maximum number of image hashes in one `POST /v1/evidence` request."""
 
 CLAIMS_PROVEN_MAX: Final = 16
-"""Most registrations proven per image in a bulk response, oldest first. An audit examines no more than this."""
+"""Maximum number of registrations proven per image in a bulk response, oldest first.
+
+An audit examines no more than this.
+"""
 
 PROOF_BYTES_MAX: Final = 8 << 20
 """Size after which a bulk evidence response includes no proofs for further images."""

@@ -208,7 +208,11 @@ async def get_batches_by_root(request: web.Request) -> web.Response:
 
 
 async def _query_image(context: ApiContext, compute: Callable[[Snapshot, Search | None], T]) -> T:
-    """Run an image query on the fast read path, or else in a reader thread with the facts for a "not found"."""
+    """Run the image lookup `compute` on a snapshot of the chain, and return its result.
+
+    It is first tried as a quick lookup. If it needs slow work, it runs again in a reader thread, and then
+    also receives the node's sync state to report with a "not found".
+    """
     result = await context.reader.look(lambda snapshot: compute(snapshot, None))
     if result is not None:
         return result

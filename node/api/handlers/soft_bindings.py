@@ -175,7 +175,7 @@ async def _with_watermark(context: ApiContext, code: bytes, score: int) -> list[
 
 
 async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list[Match]:
-    """Return the images whose manifests contain one of these ISCC units, or a similar one."""
+    """Return the images whose C2PA manifests contain an ISCC fingerprint equal or similar to one of `units`."""
     index = await _index(context)
 
     def search() -> Iterator[Match]:
@@ -189,7 +189,10 @@ async def _with_fingerprint(context: ApiContext, units: Iterable[bytes]) -> list
 
 
 async def _originals(context: ApiContext, data: bytes) -> list[Match]:
-    """Return the registered images that equal an upload or of which it is a copy. Call inside `Uploads.turn`."""
+    """Return the registered images that are identical to the uploaded file `data`, or of which it is a copy.
+
+    The caller must hold a decoding slot from `Uploads.turn`.
+    """
     work = context.uploads.work
     try:
         image = await work(lambda: examine_image(data, "image"))
@@ -210,7 +213,11 @@ async def _originals(context: ApiContext, data: bytes) -> list[Match]:
 
 
 async def _without_different(context: ApiContext, pixels: Pixels, nominated: list[Match]) -> list[Match]:
-    """Compare the first `COMPARED_MAX` candidates with the pixels, and return those that do not prove different."""
+    """Return the candidate images in `nominated` that a pixel comparison with the upload does not rule out.
+
+    Only the first `COMPARED_MAX` distinct files are compared. The rest, and any that cannot be compared, are
+    dropped.
+    """
     distinct = {match.file_hash: match for match in nominated}
     kept = []
     for match in list(distinct.values())[:COMPARED_MAX]:
@@ -223,7 +230,7 @@ async def _without_different(context: ApiContext, pixels: Pixels, nominated: lis
 
 
 def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
-    """Return the registered images with the same pixel hash or, failing that, the same file hash."""
+    """Return the registered images with the same pixel hash as `image` or, if there are none, the same file hash."""
     places: tuple[RecordPlace, ...] = ()
     if image.pixel_hash is not None:
         places = snapshot.chain.claims_of_pixels(image.pixel_hash, limit=CLAIMS_MAX)
@@ -232,7 +239,7 @@ def _exact(snapshot: Snapshot, image: AuditedImage) -> list[Match]:
 
 
 def _near(snapshot: Snapshot, wanted: list[Wanted]) -> list[Match]:
-    """Return the registered images with a similar perceptual hash, nearest first."""
+    """Return the registered images whose perceptual hash is close to one in `wanted`, fewest differing bits first."""
     near = near_looks(snapshot, wanted, limit=NOMINATED_MAX)[0] if wanted else []
     return list(_matches(snapshot, ((item.distance, item.place) for item in near)))
 

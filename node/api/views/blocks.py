@@ -77,7 +77,9 @@ def blocks_view(snapshot: Snapshot, *, before: int | None, limit: int) -> JsonOb
 
 
 def find_block(snapshot: Snapshot, at: int | bytes) -> tuple[SealedHeader, Block | None, bool]:
-    """Find a block by height or hash. Return its header, the block if its body is stored, and whether it is active.
+    """Find a block by height or hash, and return (header, block, whether it is on the active chain).
+
+    The block is None if its body is not stored.
 
     Raises:
         ApiProblem: 404 `block-not-found`.
@@ -118,7 +120,11 @@ def block_view(snapshot: Snapshot, at: int | bytes) -> JsonObject:
 
 
 def time_interval(snapshot: Snapshot, sealed: SealedHeader) -> JsonObject:
-    """Return the bounds on when a block was mined: its median time past, and its timestamp plus the future limit."""
+    """Return the JSON for the earliest and latest time at which a block can have been mined.
+
+    The earliest is the median timestamp of the preceding blocks. The latest is the block's own timestamp plus
+    the allowed clock drift, `future_limit_ms`.
+    """
     first = max(sealed.height - MEDIAN_TIME_SPAN, 0)
     heights = range(first, sealed.height)
     times = [snapshot.header_at(height).header.time_ms for height in heights] or [sealed.header.time_ms]

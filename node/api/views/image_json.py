@@ -36,7 +36,11 @@ def image_json(
 
 
 def _unreferenced_batch(snapshot: Snapshot, places: tuple[RecordPlace, ...]) -> OpenBatch | None:
-    """Return the cached batch of an image that has one registration and that no other statement refers to."""
+    """Return the cached batch that contains an image, if the batch's shared JSON text can be used for that image.
+
+    Returns None if the image has several registrations, another statement refers to it, or the batch is not
+    cached.
+    """
     opened = snapshot.batches.at_hand(snapshot.chain, places[0].place) if len(places) == 1 else None
     return None if opened is None or places[0].record in opened.named else opened
 

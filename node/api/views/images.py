@@ -32,7 +32,10 @@ from .statements import stage_view
 RECORD_FIELDS: Final = frozenset(
     {"place", "record_index", "pixel_hash", "file_hash", "generator_index", "cluster"}
 )
-"""The fields of a registration that vary by record. The rest is shared by a batch's unreferenced records."""
+"""Names of the JSON fields of an image registration that differ between the images of one batch.
+
+The other fields are the same for all its images, except those that another statement refers to.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,7 +170,10 @@ def _batch_view(snapshot: Snapshot, opened: OpenBatch, place: RecordPlace) -> Js
 
 
 def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
-    """Return the JSON for a stage that a batch refers to, or `"none"` if the reference is empty."""
+    """Return the JSON for a provenance stage (such as training) that a batch refers to by its statement id.
+
+    Returns `"none"` if the id is `ABSENT`.
+    """
     if statement_id == ABSENT:
         return "none"
     stored = snapshot.chain.statement(statement_id)
@@ -184,7 +190,7 @@ def stage_summary(snapshot: Snapshot, statement_id: bytes) -> JsonObject | str:
 
 
 def is_disputed(snapshot: Snapshot, author: bytes, height: int) -> bool:
-    """Return whether the author's key was revoked as compromised in a way that covers this height."""
+    """Return whether what `author` signed at this block height is in doubt because the key was compromised."""
     entries = (snapshot.state.role(role, author) for role in PERMISSIONS[Kind.IMAGE_BATCH])
     return disputed_since(entries, height) is not None
 
@@ -215,7 +221,10 @@ def _revocation_fields(snapshot: Snapshot, batch: Statement, at: RecordPlace, re
 def looks_view(
     snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int, also: Sequence[Wanted] = ()
 ) -> JsonObject:
-    """Return the JSON for the registered images nearest to perceptual hash `look`, or to any hash in `also`."""
+    """Return the JSON for the registered images whose perceptual hashes differ from `look` in the fewest bits.
+
+    `also` lists further perceptual hashes to search for.
+    """
     wanted = (Wanted(look=look, max_distance=max_distance), *also)
     nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
     return {
@@ -238,14 +247,22 @@ def looks_view(
 
 
 def near_looks(snapshot: Snapshot, wanted: Sequence[Wanted], *, limit: int) -> tuple[list[Near], int, bool]:
-    """Search by perceptual hash. Return the nearest images, the number searched, and True for a complete search."""
+    """Return the registered images whose perceptual hashes differ from those in `wanted` in the fewest bits.
+
+    The result is (up to `limit` matches, number of hashes searched, whether the search was complete). The
+    last is always True.
+    """
     return (*snapshot.hashes.search(snapshot.chain, wanted, limit=limit), True)
 
 
 def nearest_looks(
     snapshot: Snapshot, look: bytes, *, max_distance: int, limit: int
 ) -> tuple[list[tuple[int, RecordPlace]], int, bool]:
-    """Search for one perceptual hash. Return (distance, position) pairs, the number searched, and completeness."""
+    """Find up to `limit` registered images within `max_distance` differing bits of the perceptual hash `look`.
+
+    The result is (matches, number of hashes searched, whether the search was complete). Each match is
+    (differing bits, position on the chain).
+    """
     wanted = (Wanted(look=look, max_distance=max_distance),)
     nearest, scanned, complete = near_looks(snapshot, wanted, limit=limit)
     return [(near.distance, near.place) for near in nearest], scanned, complete

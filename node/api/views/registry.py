@@ -25,7 +25,7 @@ from .images import image_view
 from .statements import batch_view, stage_view
 
 STEPS = (Kind.IMAGE_BATCH.label, *(item.label for item in StageType))
-"""The valid values of the `step` filter: image batches and each type of stage."""
+"""The valid values of the `step` filter: image batches, and each type of provenance stage (such as training)."""
 
 _ID_BYTES = 32
 Entry: TypeAlias = tuple[bytes, StageEntry]
@@ -36,10 +36,10 @@ class Wanted:
     """The filter and page size for a list of batches and stages."""
 
     step: str | None
-    """List only entries of this type, one of `STEPS`. None lists all types."""
+    """The type of statement to list, one of `STEPS`: image batches or one kind of provenance stage. None lists all."""
     author: bytes | None
     before: int | None
-    """List only entries below this block height. None starts at the tip."""
+    """List only the batches and provenance stages below this block height. None starts at the tip."""
     limit: int
 
     def admits(self, entry: StageEntry) -> bool:
@@ -56,7 +56,10 @@ def _step(entry: StageEntry) -> str:
 
 
 def stages_view(snapshot: Snapshot, wanted: Wanted) -> JsonObject:
-    """Return the JSON for a page of batches and stages. It may exceed the limit, because blocks are not split."""
+    """Return the JSON for a page of image batches and provenance stages (such as training).
+
+    The page may exceed `wanted.limit`, because it never ends in the middle of a block.
+    """
     entries, are_all = _newest(_entries(snapshot, wanted), wanted.limit)
     standings = Standings(snapshot.chain, snapshot.state)
     items = []
@@ -90,9 +93,10 @@ def _entries(snapshot: Snapshot, wanted: Wanted) -> Iterator[Entry]:
 
 
 def _newest(entries: Iterable[Entry], limit: int) -> tuple[list[Entry], bool]:
-    """Return the newest `limit` entries, rounded up to whole blocks, and whether none was left out.
+    """Return the newest `limit` batches and provenance stages in `entries`, and whether that is all of them.
 
-    Older entries are discarded during the scan, so that memory stays bounded.
+    The result may exceed `limit`, because it never ends in the middle of a block. Older entries are discarded
+    during the scan, so that memory stays bounded.
     """
     kept: list[Entry] = []
     room, are_all = 4 * limit, True
@@ -176,7 +180,7 @@ def clusters_view(snapshot: Snapshot, batch: bytes) -> JsonObject:
 
 
 def _clusters(records: Records) -> Iterator[int]:
-    """Yield each record's cluster number from its last two bytes, without decoding the rest."""
+    """Yield the cluster number of each image record in a batch, reading only the record's last two bytes."""
     packed = records.packed
     pairs = zip(
         packed[RECORD_BYTES - 2 :: RECORD_BYTES], packed[RECORD_BYTES - 1 :: RECORD_BYTES], strict=True

@@ -105,6 +105,6 @@ def _step(snapshot: Snapshot, place: Place, statement: Statement) -> tuple[JsonO
 
 
 def _measurements_of(snapshot: Snapshot, model: Statement) -> tuple[bytes, ...]:
-    """Return the ids of the stages that report measurements of a model, starting with its author's own."""
+    """Return the ids of the statements that report measurements of a model. Those by the model's author come first."""
     own, others = Mentions(snapshot.chain).measurements(model.id, model.author)
     return tuple(statement.id for _, statement in (*own, *others))

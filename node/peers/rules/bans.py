@@ -56,7 +56,10 @@ OFFENCES: Final[Mapping[str, Offence]] = MappingProxyType(
         Reason.RATE_LIMIT: _UNASKED,
     }
 )
-"""Penalties for wire protocol faults. Other reasons get `RULE_BROKEN`. Any fault also ends the connection."""
+"""The penalty for each kind of wire protocol fault, by reason code.
+
+A reason that is not listed gets `RULE_BROKEN`, an immediate ban. Every fault also ends the connection.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,7 +98,7 @@ class BanList:
         self._offences: OrderedDict[bytes, list[tuple[int, int]]] = OrderedDict()
         """Each node key's offences, as (expiry time, points)."""
         self._discouraged: OrderedDict[str, int] = OrderedDict()
-        """The time until which each host is discouraged, meaning that it is evicted first."""
+        """For each host that misbehaved, the Unix time in milliseconds until which its connections are evicted first."""
 
     def __len__(self) -> int:
         """Return the number of bans, including expired ones that have not been removed yet."""

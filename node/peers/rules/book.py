@@ -25,7 +25,7 @@ FAILURE_WEIGHT = 0.66
 """Factor by which each failed attempt reduces an address's chance of being chosen for dialing."""
 
 ANSWER_DRAWS = 1_000
-"""Most addresses examined for one `GetAddresses` reply, which keeps the request cheap for a large book."""
+"""Maximum number of addresses examined for one `GetAddresses` reply, to keep the request cheap."""
 
 FAILURES_OFFLINE_MAX = 2
 """Cap on an address's failure count while this node has no connections, since the fault may be local."""
@@ -35,7 +35,11 @@ class AddressBook:
     """The peer addresses that this node knows, with their connection history."""
 
     def __init__(self, *, secret: bytes, random: RandomSource, policy: PeerPolicy = DEFAULT_POLICY) -> None:
-        """`secret` is 32 random bytes that key the slot hash. It is stored with the book."""
+        """Create an empty address book.
+
+        `secret` is 32 random bytes, stored with the book. It keys the hash that assigns addresses to table
+        slots, so that attackers cannot predict collisions.
+        """
         self.secret = secret
         self.policy = policy
         self._random = random
@@ -44,18 +48,24 @@ class AddressBook:
         self._new = PlaceTable()
         self._tried = PlaceTable()
         self._places: dict[Endpoint, Place] = {}
-        """Each address's bucket and slot in the new or tried table. Manual addresses may have none."""
+        """Each address's (bucket, slot) in the table of new addresses or of successfully tried ones.
+
+        An address that the operator added may have no position.
+        """
         self._from_config: set[Endpoint] = set()
-        """Manual addresses that come from the configuration, and so are not stored as manual."""
+        """Peer addresses from the configuration. They count as added by the operator, but that flag is not saved."""
         self._tests: dict[Endpoint, int] = {}
-        """Addresses waiting for an occupied slot in the tried table, each with the time at which it began waiting."""
+        """Addresses whose slot in the table of successfully tried addresses is taken by another address.
+
+        Each maps to the Unix time in milliseconds at which it began waiting for the slot.
+        """
 
     def __len__(self) -> int:
         return len(self._entries)
 
     @property
     def counts(self) -> tuple[int, int]:
-        """The numbers of addresses in the new table and in the tried table."""
+        """The numbers of addresses that are only known from peers ("new") and that were connected to ("tried")."""
         return len(self._new), len(self._tried)
 
     def entries(self) -> tuple[AddressEntry, ...]:
@@ -76,7 +86,10 @@ class AddressBook:
         return tuple(kept)
 
     def restore(self, entries: Iterable[AddressEntry]) -> None:
-        """Load saved entries, dropping non-manual ones whose slot is taken or whose address cannot be dialed."""
+        """Load saved addresses into the address book.
+
+        An address is dropped if its table slot is taken or it cannot be dialed, unless the operator added it.
+        """
         for entry in entries:
             if entry.endpoint in self._entries:
                 continue
@@ -131,7 +144,7 @@ class AddressBook:
     def add_heard(
         self, addresses: Iterable[Address], *, source_host: str, now_ms: int
     ) -> tuple[Address, ...]:
-        """Add addresses received from a peer, and return those that were new and got a slot."""
+        """Add addresses received from a peer, and return those that were unknown and found space in the address book."""
         group = network_group(source_host)
         added = []
         for item in list(addresses)[:MAX_ADDRESSES]:
@@ -188,7 +201,10 @@ class AddressBook:
         self._change(host, port, lambda entry: replace(entry, last_try_ms=now_ms))
 
     def on_success(self, host: str, port: int, now_ms: int) -> None:
-        """Record a successful handshake: move the address to the tried table, or queue it for an occupied slot."""
+        """Record a successful handshake with an address, and move it to the table of tried addresses.
+
+        If its slot there is taken, it waits until the occupant has been tested.
+        """
         self.on_alive(host, port, now_ms)
         entry = self._entries.get((host, port))
         if entry is not None and not entry.tried and canonical_host(host) == host and port:
@@ -220,7 +236,7 @@ class AddressBook:
         self._change(host, port, fail)
 
     def forget(self, host: str, port: int) -> None:
-        """Remove an address from the book. A manual address only loses its table slot."""
+        """Remove an address from the address book. One that the operator added is kept, but loses its table slot."""
         entry = self._entries.get((host, port))
         if entry is None:
             return
@@ -245,7 +261,10 @@ class AddressBook:
     # Collisions in the tried table.
 
     def to_test(self, exclude: Collection[Endpoint], now_ms: int) -> AddressEntry | None:
-        """Return a tried address that is due for a test connection because another address wants its slot."""
+        """Return a previously working address to test now, or None if no test is due.
+
+        An address is tested when another address needs its slot in the table of tried addresses.
+        """
         self._decide_tests(now_ms)
         for newcomer in self._tests:
             occupant = self._occupant(newcomer)
@@ -277,7 +296,7 @@ class AddressBook:
         return None if endpoint is None else self._entries[endpoint]
 
     def _replace(self, occupant: AddressEntry, newcomer: AddressEntry) -> None:
-        """Give a tried-table slot to `newcomer`, and move its previous occupant back to the new table."""
+        """Give `occupant`'s slot among the tried addresses to `newcomer`, and move `occupant` back to the new ones."""
         del self._tests[newcomer.endpoint]
         self._vacate(occupant)
         source = occupant.source_group or network_group(occupant.host)
@@ -316,10 +335,10 @@ class AddressBook:
     def pick(
         self, suits: Callable[[AddressEntry], bool], now_ms: int, *, new_only: bool = False
     ) -> AddressEntry | None:
-        """Return a random address that is due for an attempt and passes `suits`, or None if none is found.
+        """Return a random address that is due for an attempt and that `suits` accepts, or None if none is found.
 
-        Both tables are equally likely, as are the non-empty buckets of a table. Failures make an address less
-        likely.
+        New and previously tried addresses are equally likely, unless `new_only` is set. Each failed attempt
+        makes an address less likely.
         """
         patience = 1.0
         for _ in range(self.policy.draws):

@@ -25,14 +25,20 @@ class PlaceHash:
         self._policy = policy
 
     def new_place(self, entry: AddressEntry) -> Place:
-        """Return an address's position in the new table, based on its own and its source's network group."""
+        """Return an address's (bucket, slot) in the table of addresses not yet connected to.
+
+        The position depends on the network group (IP prefix) of the address and of the peer that reported it.
+        """
         policy = self._policy
         share = self._number("group", entry.source_group, _own_group(entry)) % policy.source_buckets
         bucket = self._number("new", entry.source_group, str(share)) % policy.new_buckets
         return bucket, self._number("new slot", str(bucket), *_parts(entry)) % policy.slots
 
     def tried_place(self, entry: AddressEntry) -> Place:
-        """Return an address's position in the tried table, where its network group limits the possible buckets."""
+        """Return an address's (bucket, slot) in the table of addresses that have been connected to.
+
+        Addresses in one network group (IP prefix) can reach only a few buckets.
+        """
         policy = self._policy
         share = self._number("address", *_parts(entry)) % policy.group_buckets
         bucket = self._number("tried", _own_group(entry), str(share)) % policy.tried_buckets
@@ -48,7 +54,7 @@ def _parts(entry: AddressEntry) -> tuple[str, str]:
 
 
 def _own_group(entry: AddressEntry) -> str:
-    """Return an address's network group. On loopback, where all nodes share a host, the port is included."""
+    """Return an address's network group (IP prefix). For loopback, where nodes share a host, it includes the port."""
     group = network_group(entry.host)
     return f"{group} {entry.port}" if reach_of(entry.host) is Reach.LOOPBACK else group
 

@@ -12,7 +12,10 @@ With a longer gap, the two ends may disagree about which is newer, close both, a
 
 REPLACED_MANY = 3
 REPLACED_SECONDS = 120.0
-"""If one peer replaces `REPLACED_MANY` of this node's connections within this time, a cloned key is suspected."""
+"""Time window for suspecting that another node uses this node's key.
+
+The suspicion arises if one peer closes `REPLACED_MANY` of this node's connections as duplicates within it.
+"""
 REPLACED_KEPT = 64
 SAY_SECONDS = 600.0
 """Minimum interval between log warnings about a cloned node key."""

@@ -47,10 +47,10 @@ class PeerPolicy:
 
     new_buckets: int = NEW_ADDRESS_BUCKETS
     source_buckets: int = ADDRESS_SOURCE_BUCKETS
-    """Number of new-table buckets that addresses learned from one network group can occupy."""
+    """Number of buckets in the table of new addresses that the peers in one IP prefix can fill with their reports."""
     tried_buckets: int = ADDRESS_TRIED_BUCKETS
     group_buckets: int = ADDRESS_TRIED_GROUP_BUCKETS
-    """Number of tried-table buckets that addresses in one network group can occupy."""
+    """Number of buckets in the table of successfully tried addresses that addresses in one IP prefix can occupy."""
     slots: int = ADDRESS_SLOTS
     manual: int = MAX_MANUAL_PEERS
     first_backoff_ms: int = 1_000
@@ -67,21 +67,24 @@ class PeerPolicy:
     hearsay_ms: int = 7_200_000
     """Penalty subtracted from the last-seen time that a peer reports for another node's address."""
     tests: int = MAX_TRIED_TESTS
-    """Most tried-table slot collisions that may be waiting for a test connection."""
+    """Maximum number of addresses waiting for an occupied slot in the table of successfully tried addresses."""
     replace_ms: int = 4 * 3_600_000
-    """A tried address that worked within this time keeps its slot in a collision without being tested."""
+    """An address that worked within this time keeps its table slot, untested, when another address needs the slot."""
     test_ms: int = 60_000
-    """Time allowed for the test connection to a tried address whose slot is contested."""
+    """Time allowed for testing whether an address still works, when another address needs its table slot."""
     test_window_ms: int = 40 * 60_000
-    """If a contested tried address has not been tested within this time, the newcomer gets its slot."""
+    """Longest time that an address waits for the occupant of its table slot to be tested. It then takes the slot."""
     answer_size: int = ADDRESSES_ANSWERED
-    """Most addresses in one reply to `GetAddresses`."""
+    """Maximum number of addresses in one reply to `GetAddresses`."""
     answer_share: float = ADDRESSES_ANSWERED_SHARE
     """Largest fraction of the address book revealed in one reply to `GetAddresses`."""
     answer_floor: int = 16
-    """Number of addresses that a reply may contain despite `answer_share`, so that small networks can connect."""
+    """Number of addresses that a `GetAddresses` reply may contain even if that exceeds the fraction `answer_share`.
+
+    This lets the nodes of a small network find each other.
+    """
     draws: int = 50
-    """Most random slots examined when choosing an address to dial."""
+    """Maximum number of random slots examined when choosing an address to dial."""
 
 
 DEFAULT_POLICY: Final = PeerPolicy()

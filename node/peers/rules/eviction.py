@@ -52,7 +52,11 @@ def choose_to_evict(peers: Sequence[InboundPeer], secret: bytes) -> PeerId | Non
     places = len(left)
 
     def protect(share: float, demerit: Callable[[InboundPeer], float | None]) -> None:
-        """Protect the `share` of peers with the lowest `demerit`, skipping those for which it is None."""
+        """Exempt from eviction the remaining candidates with the lowest `demerit` score.
+
+        `share` is the fraction of the inbound slots to protect, at least one peer. Peers whose score is None
+        are not exempted.
+        """
         ranked = [(worth, peer.id) for peer in left if (worth := demerit(peer)) is not None]
         best = {peer_id for _, peer_id in sorted(ranked)[: max(1, int(places * share))]}
         left[:] = [peer for peer in left if peer.id not in best]

@@ -34,7 +34,10 @@ class AddressAllowance:
         self._tokens += MAX_ADDRESSES
 
     def take(self, addresses: Sequence[Address], now: float) -> Sequence[Address]:
-        """Return as many of the addresses as the peer's allowance covers. It refills up to one full reply."""
+        """Return as many of a peer's addresses as its rate limit allows now, and charge them to that limit.
+
+        Unused allowance accumulates up to the size of one full `GetAddresses` reply.
+        """
         gained = max(0.0, now - self._filled_at) * ADDRESSES_PER_SECOND
         self._tokens = max(self._tokens, min(self._tokens + gained, float(MAX_ADDRESSES)))
         self._filled_at = max(now, self._filled_at)

@@ -58,9 +58,9 @@ class OutboundPolicy:
     block_relay: int = MAX_BLOCK_RELAY
     """Number of additional outbound connections that relay only blocks."""
     per_group: int = OUTBOUND_PER_GROUP
-    """Most outbound connections into one public network group."""
+    """Maximum number of outbound connections into one network group (IP prefix) of the public internet."""
     attempts: int = 4
-    """Most automatic connection attempts in progress at one time."""
+    """Maximum number of automatic connection attempts in progress at one time."""
     feeler_ms: int = FEELER_SECONDS * 1_000
     named_only: bool = False
     """Whether to dial only the peers that the operator added manually."""
@@ -90,7 +90,10 @@ class OutboundPlan:
         policy: OutboundPolicy,
         anchors: Iterable[Endpoint] = (),
     ) -> None:
-        """`anchors` are the block-relay peers of the last run. Each is tried once, before other addresses."""
+        """`anchors` are the peers with which the previous run of the node exchanged only blocks.
+
+        Each is dialed once, before addresses are drawn from the address book.
+        """
         self._book = book
         self._random = random
         self._policy = policy
@@ -130,7 +133,11 @@ class OutboundPlan:
     def _outbound(
         self, kind: DialKind, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int
     ) -> Dial | None:
-        """Choose an address in a network group with no connection yet, or failing that, one below the group limit."""
+        """Choose an address for an outbound connection, or return None if none is suitable.
+
+        A network group (IP prefix) with no connection yet is preferred. Failing that, any group with fewer
+        than `per_group` connections will do.
+        """
         sought = [item for item in outbound if item.kind not in {DialKind.MANUAL, DialKind.FEELER}]
         groups = Counter(network_group(host) for host, _ in (item.endpoint for item in sought))
 
@@ -146,7 +153,10 @@ class OutboundPlan:
         return None if entry is None else Dial(endpoint=entry.endpoint, kind=kind)
 
     def _feeler(self, outbound: Sequence[Outbound], taken: Collection[Endpoint], now_ms: int) -> Dial | None:
-        """Return a feeler connection if one is due: to a tried address whose slot is contested, or to a new address."""
+        """Return an address to test with a short connection (a "feeler"), or None if no test is due.
+
+        It is either an address whose table slot another address needs, or one that was never connected to.
+        """
         if self._feeler_at_ms is None:
             self._feeler_at_ms = self._later(now_ms)
         if now_ms < self._feeler_at_ms or any(item.kind is DialKind.FEELER for item in outbound):
@@ -158,11 +168,18 @@ class OutboundPlan:
         return None if entry is None else Dial(endpoint=entry.endpoint, kind=DialKind.FEELER)
 
     def _later(self, now_ms: int) -> int:
-        """Return the time of the next feeler, randomised to 0.5 to 1.5 intervals so that it cannot be predicted."""
+        """Return the Unix time in milliseconds of the next connection that tests an address.
+
+        The delay is randomised to between 0.5 and 1.5 times the usual interval, so that it cannot be
+        predicted.
+        """
         return now_ms + self._policy.feeler_ms // 2 + self._random.randrange(self._policy.feeler_ms)
 
     def anchors(self, outbound: Iterable[Outbound]) -> tuple[Endpoint, ...]:
-        """Return the block-relay peers to redial after a restart: those that delivered blocks first, then by age."""
+        """Return the peers on blocks-only connections that the node should redial after a restart.
+
+        Peers that have delivered a block come first, and among equals the oldest connection.
+        """
         kept = [item for item in outbound if item.connected and item.kind.is_block_relay]
         kept.sort(key=lambda item: (not item.last_block, item.since, item.endpoint))
         return tuple(item.endpoint for item in kept[: self._policy.anchors])
