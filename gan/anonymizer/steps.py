@@ -45,14 +45,16 @@ ENLARGER_RATES: Final = (2.5e-4, 8e-4, 6e-4)
 """Learning rates of painter, enlarger and critic in the last stage."""
 CODE_NATS: Final = 55.0
 """Information that a code should carry. More gives odd faces from random codes, and less gives blurred, similar faces."""
-PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004}
-ENLARGER_WEIGHTS: Final = {"pixels": 4.0, "features": 1.0, "critic": 0.4, "values": 0.05}
+PAINTER_WEIGHTS: Final = {"pixels": 4.0, "edges": 6.0, "features": 1.0, "code": 0.0004, "rim": 0.4}
+ENLARGER_WEIGHTS: Final = {"pixels": 4.0, "features": 1.0, "critic": 0.4, "values": 0.05, "rim": 0.2}
 
 _ESTIMATE_WEIGHTS: Final = torch.ones(len(VALUES)).index_fill_(0, torch.tensor([MALE, AGE]), 2)
 _FADE, _DETAILED_FADE = map(torch.from_numpy, (FADE, DETAILED_FADE))
 _Y, _X = torch.meshgrid(torch.arange(48.0), torch.arange(40.0), indexing="ij")
 _FOCUS: Final = 0.35 + 1.65 * torch.exp(-((((_X - 20.5) / 14) ** 2 + ((_Y - 24) / 16) ** 2) ** 2))
 """Weight of each pixel in the painter's losses: high from the brows to the mouth, and low for hair and background."""
+_RIM: Final = (1.35 - _FOCUS).clamp(min=0) * (_FADE > 0)
+"""Cost of each pixel's opacity. Without it, the painter invents hair and background that do not match the photograph."""
 
 
 class _Optimizers:
@@ -161,7 +163,8 @@ class PainterTrainer:
         batch = draw_faces(examples, chances, BATCH, rng)
         mean, log_variance = self.encode(batch)
         code = mean + (log_variance / 2).exp() * _normal(BATCH, rng)
-        error = batch.blended(*self.painter(batch.conditions, code)[:2]) - batch.real
+        colours, opacity, _ = self.painter(batch.conditions, code)
+        error = batch.blended(colours, opacity) - batch.real
         nats = (mean**2 + log_variance.exp() - 1 - log_variance).sum(dim=1).mean() / 2
         focused = error * _FOCUS
         fake, real = (
@@ -172,6 +175,7 @@ class PainterTrainer:
             "edges": (focused.diff(dim=2).abs().mean() + focused.diff(dim=3).abs().mean()) / 2,
             "features": _feature_distance(self._probe.features(fake), self._probe.features(real)),
             "code": functional.smooth_l1_loss(nats, torch.tensor(CODE_NATS), beta=20) * 40,
+            "rim": (opacity * _RIM).mean(),
         }
         self._optimizers.step(_weighted(losses, PAINTER_WEIGHTS), done / steps)
         return _figures(losses | {"code": nats})
@@ -213,7 +217,8 @@ class EnlargerTrainer:
             code = torch.cat([(mean + (log_variance / 2).exp() * noise)[:REBUILT], 0.85 * noise[REBUILT:]])
         real = batch.detailed(examples)
         weight = functional.interpolate(batch.counted, scale_factor=DETAIL, mode="bilinear") * _DETAILED_FADE
-        fake = real.lerp(enlarger(batch.background, *painter(batch.conditions, code)), weight)
+        colours, opacity, features = painter(batch.conditions, code)
+        fake = real.lerp(enlarger(batch.background, colours, opacity, features), weight)
         (real_scores, real_layers), (fake_scores, fake_layers) = (
             self._critic(faces, batch.conditions) for faces in (real, fake)
         )
@@ -227,6 +232,7 @@ class EnlargerTrainer:
             ),
             "critic": torch.stack([functional.softplus(margin).mean() for margin in margins]).mean(),
             "values": (errors[:, POSE].sum() + errors[:, ATTRIBUTES].sum()) / len(errors),
+            "rim": (opacity * _RIM).mean(),
         }
         torch.autograd.backward(
             _weighted(losses, ENLARGER_WEIGHTS), inputs=list(self._generator.parameters()), retain_graph=True

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+import cv2
 import numpy as np
 
 from .backdrop import draw_backdrop
@@ -67,13 +68,16 @@ class ModelV2:
         background, skin = surroundings.copy(), values[SKIN] + SKIN_OFFSET
         background[FACE] = np.rint(continued(surroundings[None])[0])
         side = -1 if values[YAW] + rng.uniform(-0.5, 0.5) < 0 else 1  # the network's faces all look right
-        relative = np.minimum((background[FACE][:, ::side] + SKIN_OFFSET) / skin - 1, BRIGHTEST)
+        relative = (background[FACE] + SKIN_OFFSET) / skin - 1
         planes = self._painter(
             values=scaled(mirrored(values) if side < 0 else values)[None],
             code=rng.standard_normal((1, CODE), dtype=np.float32),
-            background=relative.transpose(2, 0, 1)[None],
+            background=np.minimum(relative, BRIGHTEST)[:, ::side].transpose(2, 0, 1)[None],
         )
-        face = ((planes[0].transpose(1, 2, 0)[:, ::side] + 1) * skin - SKIN_OFFSET).clip(0, 255)
+        face = planes[0].transpose(1, 2, 0)[:, ::side]
+        # Where the network let a very bright background through, restore what was cut off above.
+        excess = cv2.resize(np.maximum(relative - BRIGHTEST, 0), None, fx=DETAIL, fy=DETAIL)
+        face = ((face + excess * np.clip(face - BRIGHTEST + 1.2, 0, 1) + 1) * skin - SKIN_OFFSET).clip(0, 255)
         result, opacity = enlarged(background, PADDED_SIDE * DETAIL), DETAILED_FADE[..., None]
         result[DETAILED_FACE] = np.rint(opacity * face + (1 - opacity) * result[DETAILED_FACE])
         return result
